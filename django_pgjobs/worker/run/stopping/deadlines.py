@@ -46,7 +46,7 @@ from ...project_code import is_our_code, is_project_code
 from ...watchdog import StallDetector, VitalThread, run_in_thread
 from ..executors import cancel_queued_calls_if_timed_out
 from .interrupts import Interrupt
-from .programs import kill_programs, killing_programs_if_awaited
+from .programs import kill_programs, killing_all_programs_if_any_awaited
 from .trace_hooks import TraceHook
 
 #: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
@@ -240,7 +240,7 @@ class DeadlineWatch:
         return self._progress_count if self._thread.is_alive() and not is_asleep else None
 
     def add(self, at: float, deadline: Expirable) -> None:
-        """Expire ``deadline`` when the monotonic clock reaches ``at``, and at no other time."""
+        """Expire ``deadline`` at the monotonic time ``at``, which replaces any that it had."""
         self._pending[deadline] = at
         if at < self._wakes_at:
             self._wake_ups.put(None)
@@ -330,11 +330,10 @@ def _raise_again_if_swallowed(error: JobTimeout) -> None:
 JobTimeout.__del__ = _raise_again_if_swallowed  # type: ignore[attr-defined]
 
 
-# The timer of a slot, which its attempts share, so that a timeout costs little until it fires.
-
-
 class SlotTimer:
     """Times one attempt after another, including their signal receivers, which may hang too.
+
+    The attempts of a slot share this timer, so that a timeout costs little until it fires.
 
     Args:
         grace: Seconds between the timeout and the call of ``on_overdue``.
@@ -349,7 +348,9 @@ class SlotTimer:
             watch,
             None,
             is_wanted=lambda: not self._attempt.handler_context._is_cut_short,
-            around=lambda thread_id: killing_programs_if_awaited(self._attempt.handler_context),
+            around=lambda thread_id: killing_all_programs_if_any_awaited(
+                self._attempt.handler_context
+            ),
             follow_ups=(
                 # Halfway through the grace period, kill the attempt's subprocesses and cancel its
                 # queued executor calls. That frees a handler that is only waiting for them.

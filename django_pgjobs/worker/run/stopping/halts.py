@@ -63,7 +63,8 @@ class Halted(BaseException):
         # discarded it, so halt the block again. A bare except frees the exception as the clause
         # ends, so the new one is raised outside that try statement.
         for block in _entered_blocks.copy():
-            if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
+            was_halted_in_thread = block.halted_at and block.thread_id == self._thread_id
+            if was_halted_in_thread and block.is_executing():
                 block.halt_again()
 
 
@@ -121,10 +122,8 @@ class Haltable:
     def halt_again(self) -> None:
         """Raise Halted at the next safe point, after the block has discarded it."""
         if self._trace_hook is None:
-            self._trace_hook, self._first_discarded_at = (
-                TraceHook(self.thread_id, self._raise_if_safe),
-                monotonic(),
-            )
+            trace_hook = TraceHook(self.thread_id, self._raise_if_safe)
+            self._trace_hook, self._first_discarded_at = trace_hook, monotonic()
         # Leave out the frames of this call, which would keep the exception alive.
         self._trace_hook.set(list(dropwhile(_is_in_this_module, frames_of_thread(self.thread_id))))
         # The block may have ended meanwhile, and then nothing else would remove the hook.
@@ -147,14 +146,19 @@ def _is_in_this_module(frame: Frame) -> bool:
 
 
 class _HaltableCoroutine(Haltable):
-    """Awaits a coroutine. Once that is halted, it gets Halted instead of CancelledError."""
+    """A block around a coroutine. Awaiting this object awaits the coroutine.
+
+    A coroutine that is waiting runs in no thread, so nothing can be raised in it there. To halt
+    it, this cancels its task, and ``throw`` passes on Halted in place of the CancelledError.
+    """
 
     def __init__(self, job: JobContext, coroutine: Any) -> None:
         super().__init__(job)
         self._task = asyncio.current_task()
         # Use a coroutine's attribute names, so that stacks.py can follow this object.
         self.cr_await = coroutine
-        self.send, self.close = coroutine.send, coroutine.close
+        self.send = coroutine.send
+        self.close = coroutine.close
 
     def __await__(self) -> Any:
         return self
@@ -210,7 +214,10 @@ class HaltableExecutor(ThreadPoolExecutor):
 
 
 def halt(job: JobContext) -> None:
-    """Raise Halted in the code of a fenced attempt, until that has ended. May take a moment."""
+    """Raise Halted in the code of a fenced attempt. May take a moment.
+
+    If that code is still running, a background thread repeats this until it has ended.
+    """
 
     def repeat() -> None:
         while _halt_blocks(job):
@@ -223,9 +230,10 @@ def halt(job: JobContext) -> None:
 
 
 async def halt_leftover_calls(job: JobContext) -> None:
-    """Halt the calls that an interrupted async handler has left, after the grace period.
+    """After the grace period, halt the calls that an interrupted async handler has in threads.
 
-    After a timeout this waits for them, so that the retry doesn't run beside them.
+    If the handler has timed out, this waits until the calls have ended or are halted, so that the
+    retry doesn't run beside them. Otherwise it only schedules the halt.
     """
     grace = get_settings().timeout_grace.total_seconds()
     if has_timed_out(job):
@@ -256,7 +264,8 @@ def _halt_blocks(job: JobContext) -> bool:
 
     Return whether the attempt still has any open blocks.
     """
-    for block in (blocks := _list_blocks(job)):
+    blocks = _list_blocks(job)
+    for block in blocks:
         if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()
     return bool(blocks)

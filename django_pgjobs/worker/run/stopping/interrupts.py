@@ -1,11 +1,14 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
-Two threads take part. The *sender* creates an ``Interrupt`` and calls ``send``, which inspects the
-other thread's stack at short intervals. The exception gets into that thread in two ways:
+For example, a handler times out in ``requests.get()``. The worker lets the request finish, and
+raises JobTimeout in the handler's own code as soon as the call has returned.
 
-- The thread raises it itself, in a *trace hook*: a callback that Python runs before each
+Two threads take part. The *sender* creates an ``Interrupt`` and calls ``send``, which inspects the
+*target* thread's stack at short intervals. The exception gets into the target in two ways:
+
+- The target raises it itself, in a *trace hook*: a callback that Python runs before each
   instruction of the frames that the hook watches (trace_hooks.py).
-- If the thread is blocked in C code, where no hook runs, the sender raises it *from outside*,
+- If the target is blocked in C code, where no hook runs, the sender raises it *from outside*,
   through CPython's API for asynchronous exceptions. It arrives as the C call returns.
 
 The exception is raised at a *safe point*: an instruction at which it skips no ``with``,
@@ -24,9 +27,6 @@ safe point after it. It becomes *due* inside a library only in these cases:
 
 If the library then wraps or discards the exception, its caller gets a second one in place of the
 library's result.
-
-For example, a handler times out in ``requests.get()``. The sender sets the hook on the handler's
-frame, and lets the request finish. When it returns, the hook raises JobTimeout in the handler.
 
 A list of ``frames`` is a thread's stack, with the innermost frame first, unless it says otherwise.
 """
@@ -72,9 +72,9 @@ _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel
 #: Each thread's pending interrupt, which it has yet to raise, by thread id.
 _pending: Final[dict[int, Interrupt]] = {}
 
-# Delay interrupts while a thread is in the following functions, except in the two that are marked
-# as interruptible. Logging holds a lock that all threads need, while it may call the project's own
-# log handler.
+# An interrupt waits while a thread is in an uninterruptible function, or in one that this calls.
+
+# Logging holds a lock that all threads need, while it may call the project's own log handler.
 uninterruptible(logging.Logger.handle)
 uninterruptible(logging.Handler.handle)
 # An executor that other jobs use would lose track of a process.
@@ -83,6 +83,7 @@ uninterruptible(ProcessPoolExecutor.submit)
 uninterruptible(Atomic.__enter__)
 uninterruptible(Atomic.__exit__)
 uninterruptible(BaseDatabaseWrapper.connect)
+# These two may be interrupted, although the functions above call them.
 interruptible(psycopg.Connection.connect)
 interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
@@ -91,10 +92,13 @@ interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 class Interrupt:
     """An exception to raise in a thread.
 
-    The sender holds ``lock`` from its call of ``is_wanted`` until it has set the exception.
+    The sender runs ``send``, which repeats ``try_to_deliver``. The target runs the trace hook's
+    callbacks, ``_on_instruction``, ``_on_return`` and ``_on_error``, which lead to ``raise_here``.
 
     Attributes:
+        thread_id: The id of the target thread.
         kind: The class of the exception.
+        lock: The sender holds this from its call of ``is_wanted`` until it has set the exception.
         is_wanted: Returns False once the exception should no longer be raised.
         since: When the exception became due, on the monotonic clock.
     """
@@ -159,12 +163,14 @@ class Interrupt:
     def try_to_deliver(self, *, spares_libraries: bool = True) -> bool:
         """Read the thread's stack once. Move the trace hook there, or send the exception.
 
-        Return True when there is nothing left to do.
+        Return True when there is nothing left to do. With ``spares_libraries=False``, the
+        exception becomes due in library code at once.
         """
         with self.lock, self._raise_lock:
             if _pending.get(self.thread_id) is not self:
                 return True
-            if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
+            frames = frames_of_thread(self.thread_id)
+            if not frames or not self.is_wanted():
                 return True
             if not spares_libraries:
                 self._due_in_libraries_since = self.since
@@ -215,30 +221,32 @@ class Interrupt:
         has_moved = frames != self._previous_stack
         self._previous_stack = frames
         interruptible_frames = _interruptible_frames(frames, in_imports=self._is_forced)
-        if (stack := without_trace_hook(frames))[0] in interruptible_frames:
+        stack = without_trace_hook(frames)
+        if stack[0] in interruptible_frames:
             self._library_call.note(stack, has_moved=has_moved)
         if self._library_call.is_overdue() or (self._is_forced and not has_moved):
             self._make_due_in_libraries()
 
         # Next, find out whether the thread is blocked in a C call, where no trace hook runs. A
         # library isn't spared if it only sleeps, or waits for a query, subprocess or executor.
-        may_send = frames[0] in interruptible_frames and _cleanup_permits_raising(
-            frames, self.since
-        )
-        is_blocked = may_send and not has_moved and safe_points.is_in_call(frames[0])
+        innermost = frames[0]
+        is_interruptible = innermost in interruptible_frames
+        may_send = is_interruptible and _cleanup_permits_raising(frames, self.since)
+        is_blocked = may_send and not has_moved and safe_points.is_in_call(innermost)
         if is_blocked and is_in_futile_wait(frames):
             self._due_in_libraries_since = self.since
-        if not self._set_trace_hook(frames):
+        is_hook_set = self._set_trace_hook(frames)
+        if not is_hook_set:
             # The thread can't be traced, as under a debugger. So don't wait for the library call
             # to return: nothing would stop the handler after it.
             return may_send
 
         # Finally, send from outside only to a blocked thread, and only if the exception is due in
         # its innermost frame and would skip no cleanup there.
-        since = self._due_since(frames[0])
-        if since is None or not (is_blocked and _cleanup_permits_raising(frames, since)):
+        since = self._due_since(innermost)
+        if since is None or not is_blocked or not _cleanup_permits_raising(frames, since):
             return False
-        return safe_points.can_raise_from_outside(frames[0], is_late=_is_cleanup_time_up(since))
+        return safe_points.can_raise_from_outside(innermost, is_late=_is_cleanup_time_up(since))
 
     def _set_trace_hook(self, frames: list[Frame]) -> bool:
         """Watch the project's frames, and later those of libraries. Return whether that works."""
@@ -250,9 +258,8 @@ class Interrupt:
 
     def watch_frames(self, frames: list[Frame], *, in_libraries: bool) -> bool:
         """Set the trace hook on the frames that may be interrupted. Return whether that works."""
-        watched = _interruptible_frames(
-            frames, in_imports=self._is_forced and self._due_in_libraries_since is not None
-        )
+        may_interrupt_imports = self._is_forced and self._due_in_libraries_since is not None
+        watched = _interruptible_frames(frames, in_imports=may_interrupt_imports)
         if not in_libraries:
             watched = list(filter(is_project_code, watched))
         # Also watch the return of each function that a watched frame has called.
@@ -261,16 +268,15 @@ class Interrupt:
         return self.trace_hook.set(watched, calls)
 
     def _pause_during_call(self, frames: list[Frame]) -> None:
-        """While the thread is in a call, watch only its innermost frame.
+        """Pause the hook while the thread is in a call: it then watches only the innermost frame.
 
         Watching a function slows it down in all threads, so a long wait would slow down other
         jobs.
         """
         # Don't pause while the thread is inside the trace hook. Python reports no events from
         # there, so nothing would end the pause.
-        may_pause = self.thread_id != threading.get_ident() and frames == without_trace_hook(
-            frames
-        )
+        is_sender = self.thread_id != threading.get_ident()
+        may_pause = is_sender and frames == without_trace_hook(frames)
         if may_pause and safe_points.is_in_call(frames[0]):
             self.trace_hook.pause_in(frames[0])
         else:
@@ -328,7 +334,8 @@ class Interrupt:
         If a library has discarded this exception, another interrupt may have taken its place.
         """
         # Drop all references to frames, which would keep the handler's variables alive.
-        self._previous_stack, self._library_call = [], LibraryCall()
+        self._previous_stack = []
+        self._library_call = LibraryCall()
         self.trace_hook.frames = self.trace_hook.calls = frozenset()
         is_pending = _pending.get(self.thread_id) is self
         if is_pending:
@@ -368,9 +375,9 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
     if safe_points.is_in_cleanup_block(frame) and not _is_cleanup_time_up(since):
         return False
     frames = own_frames(frame)
-    return frames[0] in _interruptible_frames(
-        frames, in_imports=True
-    ) and _cleanup_permits_raising(frames[1:], since)
+    is_interruptible = frames[0] in _interruptible_frames(frames, in_imports=True)
+    callers = frames[1:]
+    return is_interruptible and _cleanup_permits_raising(callers, since)
 
 
 def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
@@ -379,11 +386,13 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
     A frame inherits the answer from its caller, unless its function is marked as ``interruptible``
     or ``uninterruptible``. Without ``in_imports``, everything that an import runs is left out.
     """
-    allowed_frames, is_allowed = [], True
+    allowed_frames = []
+    is_allowed = True
     for frame in reversed(frames):
         if is_import(frame) and not in_imports:
             break
-        if is_allowed := MAY_INTERRUPT.get(frame.f_code, is_allowed):
+        is_allowed = MAY_INTERRUPT.get(frame.f_code, is_allowed)
+        if is_allowed:
             allowed_frames.append(frame)
     return allowed_frames
 
@@ -403,6 +412,7 @@ def release_logging_locks() -> None:
 
     An exception from a signal handler can leave them locked.
     """
+    # The type stubs lack logging's private attributes.
     module: Any = logging
     handlers = [reference() for reference in module._handlerList.copy()]
     for lock in (module._lock, *(getattr(handler, "lock", None) for handler in handlers)):

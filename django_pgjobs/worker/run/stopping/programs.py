@@ -91,7 +91,7 @@ def killing_awaited_programs(job: JobContext) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def killing_programs_if_awaited(job: JobContext) -> Iterator[None]:
+def killing_all_programs_if_any_awaited(job: JobContext) -> Iterator[None]:
     """If an attempt has awaited programs, suspend them, and kill its programs after the block.
 
     The caller sends the handler its exception in the block. Python delivers it only when the
@@ -162,7 +162,8 @@ def _kill(job: JobContext, programs: list[Any]) -> None:
 @contextmanager
 def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
     """Suspend programs and their descendants, and kill them after the block."""
-    pids, names = list(filter(None, map(_live_pid, programs))), []
+    pids = list(filter(None, map(_live_pid, programs)))
+    names = []
     # Suspend each process before listing its children, so that it can't start more. The loop
     # appends the children to pids, and so visits all descendants.
     for pid in pids:
@@ -182,7 +183,8 @@ def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
             _signal(pid, signal.SIGKILL)
         # Several threads may be killing the same programs. Only the one that removes their
         # origins logs the kill.
-        if [program for program in programs if origins.pop(program, None)] and names:
+        removed = [program for program in programs if origins.pop(program, None)]
+        if removed and names:
             message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, names)
 
@@ -230,6 +232,7 @@ def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
     spared = [
         pid for program in programs if _is_shared(program, shared) and (pid := _live_pid(program))
     ]
+    # The loop appends to its own list, and so spares all descendants.
     for pid in spared:
         spared.extend(_child_pids(pid))
     for pid in {int(path.name) for path in Path("/proc").glob("[0-9]*")}.difference(spared):

@@ -41,7 +41,7 @@ from ...project_code import expects_timeout
 
 #: Instructions that read a variable or a loop's next item. It is safe to raise before them: they
 #: have the right handler, and never lie between the body of a ``with`` and its ``__exit__()``.
-_READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
+_READS_VARIABLE: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
 
 _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
 
@@ -49,10 +49,10 @@ _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
 _NO_OPS: Final = ("NOP", "NOT_TAKEN", "PUSH_NULL")
 
 #: These only assign a call's result to a variable, or drop it.
-_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", *_NO_OPS)
+_STORES_RESULT: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", *_NO_OPS)
 
 #: These pass a call's result to a ``with``, an ``await`` or the user of a generator.
-_PASSING: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
+_PASSES_RESULT_ON: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
 
 #: A jump after one of these is part of an await, which an exception must not bypass.
 _AWAITING: Final = ("RESUME", "CLEANUP_THROW", "END_ASYNC_FOR")
@@ -89,13 +89,15 @@ class _BytecodeLayout:
         self.end = len(code.co_code)
         # Whether the code names JobTimeout or Exception, as an except clause would.
         self.may_catch_timeout = expects_timeout(code) or "Exception" in code.co_names
+        # The offset of the instruction before each one.
         self.previous = {at: before for before, at in pairwise(self.names)}
         # The target of each backward jump, which is how a loop repeats.
-        self.jumps = {
+        self.backward_jumps = {
             instruction.offset: instruction.argval
             for instruction in instructions
             if "JUMP_BACKWARD" in instruction.opname
         }
+        # The source line of each offset. Instructions are two bytes apart.
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         # The offset of each instruction's handler, if it has one.
         self.handlers: dict[int | None, int] = {
@@ -109,6 +111,7 @@ class _BytecodeLayout:
             self.lines.get(at) for at in self.names if self._is_handling_exception(at)
         }
         self.cleanup_lines.discard(None)
+        # The lines of with statements, and the lines that mention sleep().
         self.with_lines = {
             self.lines.get(at) for at, name in self.names.items() if name == "WITH_EXCEPT_START"
         }
@@ -140,24 +143,30 @@ class _BytecodeLayout:
         return False
 
     def after(self, start: int) -> Iterator[int]:
-        """Yield the offsets after an instruction. In Python 3.11, a call consists of two."""
+        """Yield the offsets of the instructions that follow ``start``."""
         for at in range(start + 1, self.end):
+            # In Python 3.11, a call consists of PRECALL and CALL, which count as one instruction.
             is_same_call = self.names.get(start) == "PRECALL" and self.previous.get(at) == start
             if self.names.get(at) not in {None, "EXTENDED_ARG"} and not is_same_call:
                 yield at
 
     def skip_extended_arg(self, at: int) -> int:
-        """Return the instruction that begins at an offset. Python 3.11 traces only its prefix."""
+        """Return ``at``, or if that is an EXTENDED_ARG prefix, the instruction that it belongs to.
+
+        Python 3.11 traces only the prefix of such an instruction.
+        """
         return next(self.after(at)) if self.names.get(at) == "EXTENDED_ARG" else at
 
     def _next_after_assignment(self, start: int) -> int:
         """Return the next instruction that does more than assign a result."""
-        return next(at for at in self.after(start) if not self.names[at].startswith(_ASSIGNING))
+        return next(
+            at for at in self.after(start) if not self.names[at].startswith(_STORES_RESULT)
+        )
 
     def may_need_release(self, call: int) -> bool:
         """Return whether a ``with``, or a ``try`` with a ``finally``, may begin after a call."""
         at = self._next_after_assignment(call)
-        if self.names[at].startswith(_PASSING) or self._has_more_cleanup(at, than=call):
+        if self.names[at].startswith(_PASSES_RESULT_ON) or self._has_more_cleanup(at, than=call):
             return True
         return self._find_acquire_call(call) is not None
 
@@ -166,15 +175,18 @@ class _BytecodeLayout:
         if (jump := self._find_jump_on_result(call)) is None:
             return None
         # Find where the code continues if the jump isn't taken, and if it is.
+        jump_target = self.arguments[jump]
         branches = [
             self._next_after_assignment(jump),
-            self._next_after_assignment(self.arguments[jump] - 1),
+            self._next_after_assignment(jump_target - 1),
         ]
         without_try = [at for at in branches if not self._has_more_cleanup(at, than=call)]
         in_block = [at for at in without_try if self.is_same_block(call, at)]
-        # Return None if neither branch begins a try. Also do so if a branch leaves the call's
-        # block at once: raising there would bypass an except clause around the call.
-        if without_try == branches or (self.may_catch_timeout and in_block != without_try):
+        no_branch_begins_try = without_try == branches
+        # If a branch leaves the call's block at once, raising there would bypass an except clause
+        # around the call.
+        would_bypass_except = self.may_catch_timeout and in_block != without_try
+        if no_branch_begins_try or would_bypass_except:
             return None
         return _AcquireCall(call, jump, in_block)
 
@@ -187,8 +199,9 @@ class _BytecodeLayout:
                 return at
             if name.startswith("STORE_"):
                 variable = self.arguments[at]
-            is_result = name.startswith(_READING) and self.arguments[at] == variable
-            if not (is_result or name.startswith((*_ASSIGNING, "TO_BOOL"))):
+            # Give up at the first instruction that does more than pass the result along.
+            reads_result = name.startswith(_READS_VARIABLE) and self.arguments[at] == variable
+            if not (reads_result or name.startswith((*_STORES_RESULT, "TO_BOOL"))):
                 break
         return None
 
@@ -218,7 +231,7 @@ class _BytecodeLayout:
         A result that a ``with`` or a ``finally`` is about to release is never replaced.
         """
         at = self._next_after_assignment(call)
-        can_wait = self.names[at].startswith(_READING) and self.is_same_block(call, at)
+        can_wait = self.names[at].startswith(_READS_VARIABLE) and self.is_same_block(call, at)
         return not (can_wait or self.may_need_release(call))
 
     def is_same_block(self, first: int, second: int) -> bool:
@@ -227,18 +240,20 @@ class _BytecodeLayout:
 
     def line_at(self, at: int) -> int | None:
         """Return the line that is being run, or that a backward jump leads to."""
-        return self.lines.get(self.jumps.get(self.skip_extended_arg(at), at))
+        return self.lines.get(self.backward_jumps.get(self.skip_extended_arg(at), at))
 
     def is_cleanup(self, at: int) -> bool:
         """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
         # For a backward jump, judge by the line that it leads to. But the line of a with statement
         # counts as cleanup, because its exit is there too, so then use the jump's own line.
-        own_line, line = self.lines.get(at), self.line_at(at)
-        return (own_line if own_line and line in self.with_lines else line) in self.cleanup_lines
+        own_line = self.lines.get(at)
+        target_line = self.line_at(at)
+        line = own_line if own_line and target_line in self.with_lines else target_line
+        return line in self.cleanup_lines
 
-    def has_right_handler(self, jump: int) -> bool:
-        """Return whether a backward jump has the handler of its loop."""
-        loop = [at for at in range(self.jumps[jump], jump, 2) if at in self.names]
+    def has_handler_of_loop(self, jump: int) -> bool:
+        """Return whether an exception at a backward jump would reach the handler of its loop."""
+        loop = [at for at in range(self.backward_jumps[jump], jump, 2) if at in self.names]
         names = [self.names[at] for at in loop if self.names[at] != "EXTENDED_ARG"]
         previous = names[-1] if names else ""
         # This jump belongs to an await, and not to a loop in the source.
@@ -248,8 +263,9 @@ class _BytecodeLayout:
             return True
         # A jump after a condition may be missing from the table. Having no handler is right only
         # if the condition has none either, which means that the loop is outside any try or with.
-        tests = [at for at in loop if not self.names[at].startswith(_MAYBE_NOT_IN_TABLE)]
-        return not tests or tests[-1] not in self.handlers
+        reliable = [at for at in loop if not self.names[at].startswith(_MAYBE_NOT_IN_TABLE)]
+        # The last of these is part of the condition.
+        return not reliable or reliable[-1] not in self.handlers
 
 
 _get_layout: Final = lru_cache(maxsize=512)(_BytecodeLayout)
@@ -277,8 +293,12 @@ def is_recursing(frame: FrameType) -> bool:
 
 
 def can_raise_from_outside(frame: Frame, *, is_late: bool) -> bool:
-    """Return whether another thread may interrupt a call. The frame needs a trace hook too."""
-    layout, call = _get_layout(frame.f_code), frame.f_lasti
+    """Return whether another thread may interrupt the call that a frame is blocked in.
+
+    The frame needs a trace hook too.
+    """
+    layout = _get_layout(frame.f_code)
+    call = frame.f_lasti
     # Since 3.13, the exception may arrive after the call, so the next instruction must be in the
     # same block. That is waived with is_late, when the interrupt has waited long enough.
     meets_same_handler = sys.version_info < (3, 13) or layout.is_same_block(
@@ -298,11 +318,11 @@ def can_raise(frame: FrameType) -> bool:
     # A lock may just have been acquired, and the try that releases it hasn't begun.
     if any(acquire.call < at <= acquire.jump for acquire in layout.acquire_calls):
         return False
-    if at in layout.jumps:
-        return layout.has_right_handler(at)
+    if at in layout.backward_jumps:
+        return layout.has_handler_of_loop(at)
     # It is safe in the branch where the lock wasn't acquired, and before reading a variable.
     has_skipped_try = any(at in acquire.branches_without_try for acquire in layout.acquire_calls)
-    if has_skipped_try or layout.names.get(at, "").startswith(_READING):
+    if has_skipped_try or layout.names.get(at, "").startswith(_READS_VARIABLE):
         return True
     # Otherwise, raise only directly after a call, as if the call itself had failed.
     call = layout.previous.get(frame.f_lasti, at)
@@ -320,7 +340,7 @@ def can_raise_for_return(frame: FrameType, caller: FrameType) -> bool:
 
 
 def is_in_cleanup_block(frame: FrameType) -> bool:
-    """Return whether a frame is in ``finally`` or ``except``. A ``with`` doesn't count."""
+    """Like ``is_cleaning_up`` for one frame, but entering or exiting a ``with`` doesn't count."""
     layout = _get_layout(frame.f_code)
     line = layout.line_at(frame.f_lasti)
     return line in layout.cleanup_lines and line not in layout.with_lines

@@ -32,6 +32,7 @@ _TOOL_IDS: Final = (4, 5, 3)
 #: The events of ``sys.monitoring``, and their names for a trace function.
 _EVENTS: Final = {"INSTRUCTION": "opcode", "PY_RETURN": "return", "RAISE": "exception"}
 
+#: The hooks that are set, for all threads.
 _trace_hooks: Final[set[TraceHook]] = set()
 
 
@@ -52,9 +53,12 @@ class TraceHook:
         on_return: Callable[[FrameType], None] = lambda frame: None,
     ) -> None:
         self.thread_id = thread_id
-        self.on_instruction, self.on_error, self.on_return = on_instruction, on_error, on_return
+        self.on_instruction = on_instruction
+        self.on_error = on_error
+        self.on_return = on_return
         self.frames = self.calls = frozenset[FrameType]()
-        #: The events of each code object, by ``id()``, because different ones can be equal.
+        #: For each watched code object, a bit mask of the events that the hook needs. The keys are
+        #: ids, because different code objects can be equal.
         self.events: dict[int, int] = {}
         #: The only code that has events while the hook is paused.
         self.paused_in: CodeType | None = None
@@ -70,14 +74,15 @@ class TraceHook:
             return self._set_trace()
         for frame in frames:
             _prepare_for_other_tools(frame.f_code)
-        events = {id(frame.f_code): _monitoring.events.PY_RETURN for frame in calls}
-        self.events = events | {id(frame.f_code): _all_local_events() for frame in frames}
+        call_events = {id(frame.f_code): _monitoring.events.PY_RETURN for frame in calls}
+        frame_events = {id(frame.f_code): _all_local_events() for frame in frames}
+        self.events = call_events | frame_events
         self._codes = [frame.f_code for frame in (*frames, *calls)]
-        self._update_codes()
+        self._update_all_events()
         return True
 
     def pause_in(self, caller: Frame) -> None:
-        """Watch only the thread's innermost frame, until its call returns or raises.
+        """Watch only ``caller``, the thread's innermost frame, until its call returns or raises.
 
         Events are enabled per code object, so they slow down every thread that runs a watched
         function. The watched thread resumes the hook itself, at its next event. If that happens
@@ -95,28 +100,29 @@ class TraceHook:
         # theirs until now, so nothing was missed.
         if frames_of_thread(self.thread_id)[:1] != [caller]:
             self.paused_in = None
-        self._update_codes()
+        self._update_all_events()
 
     def resume(self) -> None:
         """Watch all frames and calls again."""
         if self.paused_in is not None:
             self.paused_in = None
-            self._update_codes()
+            self._update_all_events()
 
     def events_of(self, code: CodeType) -> int:
-        """Return the local events that the hook needs now."""
+        """Return a bit mask of the events that the hook now needs from a code object."""
         if (paused_in := self.paused_in) is None:
             return self.events.get(id(code), 0)
         return _all_local_events() if code is paused_in else 0
 
-    def _update_codes(self) -> None:
+    def _update_all_events(self) -> None:
         for code in self._codes:
             _update_events(code)
 
     def _set_trace(self) -> bool:
         """Watch the frames with a trace function. Return whether it could be installed."""
         if threading.get_ident() == self.thread_id:
-            if (previous := sys.gettrace()) is not _trace and self._restore_previous_trace is None:
+            previous = sys.gettrace()
+            if previous is not _trace and self._restore_previous_trace is None:
                 self._restore_previous_trace = lambda: sys.settrace(previous)
             sys.settrace(_trace)
         elif not trace_thread(self.thread_id, _trace):
@@ -137,7 +143,8 @@ class TraceHook:
 def without_trace_hook(frames: list[Frame]) -> list[Frame]:
     """Return a stack without the hook's own frames, where watched code spends most of its time."""
     hook_indexes = [index for index, frame in enumerate(frames) if frame.f_globals is globals()]
-    return frames[max(hook_indexes, default=-1) + 1 :]
+    outermost_hook_index = max(hook_indexes, default=-1)
+    return frames[outermost_hook_index + 1 :]
 
 
 @cache
@@ -203,6 +210,8 @@ def _all_local_events() -> int:
 def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> None:
     """Receive an event of ``sys.monitoring``, in whichever thread runs the code.
 
+    For the event "exception", ``value`` is the exception.
+
     An event shows that the thread is running again, so its paused hooks resume. If no hook watches
     the code any longer, its events are turned off.
     """
@@ -218,7 +227,8 @@ def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> Non
 @uninterruptible
 def _trace(frame: FrameType, event: str, value: Any) -> None:
     """The trace function. It uninstalls itself once its thread is no longer watched."""
-    if _is_watched():
+    if _is_this_thread_watched():
+        # For an exception, value is a tuple of its class, the exception and its traceback.
         error = value[1].with_traceback(value[2]) if event == "exception" else None
         try:
             _call_hooks(frame, event, error)
@@ -229,7 +239,8 @@ def _trace(frame: FrameType, event: str, value: Any) -> None:
         sys.settrace(None)
 
 
-def _is_watched() -> bool:
+def _is_this_thread_watched() -> bool:
+    """Return whether a hook watches any frame of the calling thread."""
     return any(
         trace_hook.frames
         for trace_hook in _trace_hooks.copy()
@@ -244,7 +255,7 @@ class _TraceReinstaller:
     """
 
     def __del__(self) -> None:
-        if _is_watched():
+        if _is_this_thread_watched():
             sys.settrace(_trace)
 
 
