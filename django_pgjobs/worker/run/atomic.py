@@ -92,7 +92,7 @@ def _record(
 ) -> RecordedSuccess | Success:
     """Write the success in the handler's transaction, by completing the job or with a receipt.
 
-    Return ``RecordedSuccess`` if the job is completed. After a receipt, return ``build_success``,
+    Return a ``RecordedSuccess`` if the job is completed. After a receipt, return ``success``,
     which the finisher still has to write.
     """
     recorder = SuccessRecorder(connection)

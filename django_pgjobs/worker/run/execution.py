@@ -159,10 +159,10 @@ class _BaseExecution:
                 apply_chunk_outcome(attempt)
         for attempt in chunk:
             if attempt.outcome is None:
-                outcome = (
-                    build_success(attempt, result) if error is None else classify(attempt, error)
-                )
-                decide(attempt, outcome, error)
+                if error is None:
+                    decide(attempt, build_success(attempt, result))
+                else:
+                    decide(attempt, classify(attempt, error), error)
         self.run_time.note(first.seconds or 0.0)
         if error is not None and issubclass(type(error), MemoryError):
             self.on_exhaustion()

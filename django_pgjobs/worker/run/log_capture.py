@@ -17,13 +17,13 @@ class LogCapture(logging.Handler):
     There is one handler per process, so a job that logs nothing costs nothing.
 
     Args:
-        kept: The ``KEEP_LOGS`` setting. A job's definition can override it.
+        keep_logs: The ``KEEP_LOGS`` setting. A job's definition can override it.
     """
 
-    def __init__(self, registry: Registry, kept: str) -> None:
+    def __init__(self, registry: Registry, keep_logs: str) -> None:
         super().__init__()
         self._registry = registry
-        self._default_keep_logs = kept
+        self._default_keep_logs = keep_logs
         self.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
 
     @classmethod

@@ -23,10 +23,10 @@ from ..attempts import Attempt
 from ..frames import frames_of_thread, stack_of_coroutine, stack_of_thread
 
 #: A frame as faulthandler writes it.
-_DUMPED: Final = re.compile(r'^  File "(.+)", line (\d+) in (.+)$', re.MULTILINE)
+_FAULTHANDLER_FRAME: Final = re.compile(r'^  File "(.+)", line (\d+) in (.+)$', re.MULTILINE)
 
 #: The tasks that asgiref has created for async handlers, and their threads, by ``id(context)``.
-_tasks: Final[dict[int, tuple[asyncio.Task[Any], int]]] = {}
+_noted_tasks: Final[dict[int, tuple[asyncio.Task[Any], int]]] = {}
 
 
 @contextmanager
@@ -36,22 +36,22 @@ def task_noted(context: JobContext) -> Iterator[None]:
     The pool can't find that task itself: it sees only the asgiref adapter that is waiting for it.
     """
     if task := asyncio.current_task():
-        _tasks[id(context)] = task, threading.get_ident()
+        _noted_tasks[id(context)] = task, threading.get_ident()
     try:
         yield
     finally:
-        _tasks.pop(id(context), None)
+        _noted_tasks.pop(id(context), None)
 
 
 def stack_of_noted_task(context: JobContext) -> str:
     """Return the stack of the task that was noted for a job, or "" if there is none."""
-    noted = _tasks.get(id(context))
+    noted = _noted_tasks.get(id(context))
     return stack_of_task(*noted) if noted else ""
 
 
 def cancel_noted_task(context: JobContext) -> bool:
     """Cancel the task that was noted for a job, from any thread. Return whether there is one."""
-    task, _ = _tasks.get(id(context), (None, None))
+    task, _ = _noted_tasks.get(id(context), (None, None))
     if task is not None:
         # The loop may have closed just now.
         with suppress(RuntimeError):
@@ -69,7 +69,7 @@ def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
 
 def stack_of_dump(dump: str) -> str:
     """Convert the last stack that faulthandler wrote to the format of a traceback."""
-    matches = _DUMPED.findall(dump.rpartition("(most recent call first):")[2])
+    matches = _FAULTHANDLER_FRAME.findall(dump.rpartition("(most recent call first):")[2])
     frames = [traceback.FrameSummary(path, int(line), name) for path, line, name in matches]
     return "".join(traceback.StackSummary.from_list(frames[::-1]).format())
 

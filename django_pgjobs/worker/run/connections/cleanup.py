@@ -59,11 +59,12 @@ from .watch import detect_pgpool, label_query, label_transaction, may_use_replic
 
 _CLEANUP_FAILED: Final = "Could not clean up the database connections of a job"
 
-#: A connection's ``close_at`` is set to this when its session must not serve another job.
+#: The ``close_at`` of a connection whose session must not serve another job. Django closes a
+#: connection once the monotonic clock has passed its ``close_at``, so this means "at once".
 _SPOILED: Final = 0.0
 
 #: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
-_watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
+_monitored_connections: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
 
 #: Seconds to wait for the server to accept the cancellation of a query.
 _CANCEL_WITHIN: Final = 5.0
@@ -76,7 +77,7 @@ class _ThreadState(threading.local):
     #: connected before this module was imported.
     has_never_connected: bool | None = None
     #: The connections that stayed open after the last job. None before the first job.
-    kept: Sequence[BaseDatabaseWrapper] | None = None
+    open_connections: Sequence[BaseDatabaseWrapper] | None = None
     #: Whether async jobs that run at the same time share this thread's connections.
     is_shared = False
 
@@ -86,7 +87,7 @@ class _ThreadState(threading.local):
 
     def is_cleaned_by_worker(self) -> bool:
         """Return whether this thread's connections are cleaned around each job."""
-        return self.kept is not None or self.is_shared
+        return self.open_connections is not None or self.is_shared
 
 
 _thread: Final = _ThreadState()
@@ -109,12 +110,13 @@ def _install_drivers() -> None:
 
 
 def refresh_connections() -> None:
-    """Close the connections that have become obsolete since this thread's last job."""
-    kept = _thread.kept
-    if kept is None:
+    """Before a job, close the connections that have become obsolete since the previous one."""
+    open_connections = _thread.open_connections
+    if open_connections is None:
+        # This is the thread's first job.
         _install_drivers()
-    # Clean before the thread's first job, and later only if an open connection needs it.
-    if kept is None or (kept and any(map(needs_cleaning, kept))):
+        clean_connections()
+    elif open_connections and any(map(needs_cleaning, open_connections)):
         clean_connections()
 
 
@@ -127,8 +129,8 @@ def clean_connections() -> None:
             _thread.has_never_connected = not any(
                 connection.connection for connection in connections.all(initialized_only=True)
             )
-        kept: list[BaseDatabaseWrapper] = []
-        _thread.kept = kept
+        open_connections: list[BaseDatabaseWrapper] = []
+        _thread.open_connections = open_connections
         # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
@@ -136,9 +138,9 @@ def clean_connections() -> None:
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue
-            is_left_open = connection.in_atomic_block or not connection.autocommit
+            is_in_transaction = connection.in_atomic_block or not connection.autocommit
             # After an error, Django would keep any connection that still answers SELECT 1.
-            must_drop = is_left_open or connection.errors_occurred
+            must_drop = is_in_transaction or connection.errors_occurred
             # keep_session() closes the connection, and saves its session for a later job.
             if not must_drop and keep_session(connection):
                 continue
@@ -147,7 +149,7 @@ def clean_connections() -> None:
                 _force_close(connection)
             connection.close_if_unusable_or_obsolete()
             if connection.connection is not None:
-                kept.append(connection)
+                open_connections.append(connection)
 
 
 def close_connections() -> None:
@@ -173,12 +175,12 @@ def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
     wrapper: Any = connection
     # Cleaning resets health_check_done, so that Django checks the connection again.
     was_checked = wrapper.health_check_enabled and wrapper.health_check_done
-    is_left_open = connection.in_atomic_block or not connection.autocommit
-    return is_obsolete or was_checked or is_left_open or connection.errors_occurred
+    is_in_transaction = connection.in_atomic_block or not connection.autocommit
+    return is_obsolete or was_checked or is_in_transaction or connection.errors_occurred
 
 
 def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
-    """Close the underlying connection if its session must not serve another job.
+    """Close the psycopg connection if its session must not serve another job.
 
     Closing Django's wrapper isn't enough with a connection pool, which would pass the same session
     to the next job.
@@ -205,6 +207,7 @@ def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
         _note_failover(connection)
     elif connection.errors_occurred:
         forbid_reuse(connection)
+        # Have Django close it too, but don't overwrite the mark of a spoiled session.
         if connection.close_at != _SPOILED:
             connection.close_at = monotonic()
 
@@ -215,7 +218,7 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
     Otherwise each of them would fail one more attempt, however long after the failover.
     """
     # valuerefs() is safe while other threads connect.
-    for reference in _watched.valuerefs():
+    for reference in _monitored_connections.valuerefs():
         if (other := reference()) is not None and other.alias == connection.alias:
             other.close_at = _SPOILED
             forbid_reuse(other)
@@ -236,7 +239,7 @@ def end_database_work(job: JobContext) -> None:
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
             with suppress(psycopg.Error, OSError):
-                _end_session_if_needed(wrapper, connection, job)
+                _end_session_if_busy_or_spoiled(wrapper, connection, job)
 
 
 def cancel_queries(job: JobContext) -> None:
@@ -246,7 +249,8 @@ def cancel_queries(job: JobContext) -> None:
 
 
 def _connections_used_by(job: JobContext) -> list[Any]:
-    wrappers = [reference() for reference in _watched.valuerefs()]
+    """Return the wrappers, in any thread, whose latest query belongs to this attempt."""
+    wrappers = [reference() for reference in _monitored_connections.valuerefs()]
     used = []
     for wrapper in wrappers:
         origin = getattr(wrapper, "pgjobs_origin", None)
@@ -255,7 +259,7 @@ def _connections_used_by(job: JobContext) -> list[Any]:
     return used
 
 
-def _end_session_if_needed(
+def _end_session_if_busy_or_spoiled(
     wrapper: Any, connection: psycopg.Connection[Any], job: JobContext
 ) -> None:
     """If a session is busy or spoiled, cancel its query and shut down its socket."""
@@ -313,13 +317,15 @@ class QueryMonitor:
         """Receive ``connection_created``, and add the monitor and our checks to the connection."""
         if _uses_test_session(connection):
             return
-        _watched[id(connection)] = connection
+        _monitored_connections[id(connection)] = connection
+        # In a thread that the worker doesn't clean, this replaces a connection that has died.
         ConnectionCheck.install(connection, _thread.is_cleaned_by_worker)
         # Skip the threads that serve web requests, with which an embedded worker shares its
         # process.
         if may_serve_jobs():
             keep_alive_once(connection)
         if running_job() or _thread.is_cleaned_by_worker():
+            # Notice if the server silently stops answering.
             is_watched = watch_connection(connection.connection, connection.alias)
             connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
             if self._comments:
@@ -346,6 +352,8 @@ class QueryMonitor:
         check_not_fenced(job)
         if isinstance(sql, str):
             _note_session_state(connection, sql, params, job)
+            # Label the session with the job's id, in the query's text or else in its transaction.
+            # with_last_edit() adds the comment after the other execute wrappers have run.
             if self._comments and not _prepares_statements(connection):
                 execute = with_last_edit(execute, partial(label_query, connection, job.id))
             elif not connection.autocommit:
@@ -390,6 +398,7 @@ def _note_session_state(
     # Other state, such as a SET or an advisory lock, stays until the session is reset or closed.
     if changes_session_state(query) and not _sets_schema_itself(connection):
         connection.close_at = _SPOILED
+        # The job may rely on that state, so steps and other writes must not silently reconnect.
         connection.pgjobs_changed_session = connection.connection  # type: ignore[attr-defined]
         if sets_parameter and _thread.is_shared:
             _warn_of_shared_session(job.name)

@@ -89,6 +89,7 @@ def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
     """
     shard = get_shards().get(wrapper.alias)
     connection = wrapper.connection
+    # A shard whose sessions keep no state is configured for a transaction pooler.
     is_pooled = is_behind_pooler(wrapper.alias) or (shard and not shard.settings.keeps_state)
     if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
         with wrapper.wrap_database_errors:
@@ -130,7 +131,7 @@ class _WatchedWait:
         # Skip the _connection property, to save a call: this runs several times per transaction.
         connection: Any = self._reference()
         self._was_missing = False
-        # gen is psycopg's generator that does the I/O. bounded() calls _is_lost at each interval
+        # gen is psycopg's generator that does the I/O. Its wrapper calls _is_lost at each interval
         # without a response, and closes the connection if that returns True.
         watched = with_response_timeout(connection, gen, self._interval_seconds, self._is_lost)
         was_open = not connection.closed

@@ -4,6 +4,9 @@ The handler's thread, a watchdog and a shutdown can all try to end the same atte
 first call of ``decide`` sets the outcome. Any of those threads may then send the signals or submit
 the outcome, but each happens only once.
 
+Ordinarily, execution.py calls ``build_success`` or ``failures.classify``, then ``decide`` and
+``send_signals``, and submits the outcome. The other threads call ``end_from_outside``.
+
 An attempt's outcome is an object: a ``Success``, or else an ``UnsuccessfulEnding`` (failures.py).
 That object's own ``outcome`` attribute is only its *kind*, such as ``Outcome.FAILED``.
 """
@@ -51,12 +54,12 @@ _RETURN_WITHIN: Final = 0.5
 
 #: Seconds that ``end_from_outside`` waits for signal receivers before it submits the outcomes
 #: anyway.
-_RECEIVE_WITHIN: Final = 5.0
+_LONGEST_WAIT_FOR_RECEIVERS: Final = 5.0
 
 
 def end_from_outside(
     attempts: Sequence[Attempt],
-    outcome_of: Callable[[Attempt], AttemptOutcome] = requeued,
+    build_outcome: Callable[[Attempt], AttemptOutcome] = requeued,
     error: BaseException | None = None,
     *,
     is_running: bool = False,
@@ -66,22 +69,23 @@ def end_from_outside(
     Return whether this call submitted the first attempt's outcome, and no earlier call had.
 
     Args:
-        outcome_of: Returns the outcome of an attempt that has none yet.
+        build_outcome: Returns the outcome of an attempt that has none yet.
         error: The exception to pass to signal receivers, the log and Sentry.
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
         has_outcome = _copy_scope(attempt).run(apply_chunk_outcome, attempt)
         if not has_outcome:
-            decide(attempt, outcome_of(attempt), error)
-    if with_signals := [attempt for attempt in attempts if attempt.unsent_signals]:
+            decide(attempt, build_outcome(attempt), error)
+    with_signals = [attempt for attempt in attempts if attempt.unsent_signals]
+    if with_signals:
         if is_running:
             # The handler's thread gets a moment to send the signals itself. Don't wait for that.
             head_start = _RETURN_WITHIN
             longest_wait = 0.0
         else:
             head_start = 0.0
-            longest_wait = _RECEIVE_WITHIN
+            longest_wait = _LONGEST_WAIT_FOR_RECEIVERS
         run_in_thread(_send_remaining_signals, with_signals, head_start, within=longest_wait)
     submitted = [attempt.submit() for attempt in attempts]
     return submitted[0] if submitted else False
@@ -118,6 +122,7 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
             return
         if isinstance(outcome, UnsuccessfulEnding):
             outcome = _with_has_started(attempt, outcome)
+        # A job that was requeued before it was prepared to run gets no report and no signals.
         if attempt.started_at is not None:
             attempt.seconds = attempt.seconds or perf_counter() - attempt.started_at
             attempt.report = report
@@ -140,6 +145,7 @@ def build_success(attempt: Attempt, result: Any) -> Success:
             handler = attempt.definition.function if attempt.definition else None
             text = encode_returned(handler, result)
             if encrypts_values(attempt.context):
+                # Encrypt the result.
                 text = RESULT.dumps(job.id, json.loads(text))
             outcome.result = adapt_result(text, attempt.context.database)
     except BaseException as error:  # the result's own methods may raise anything
@@ -166,7 +172,11 @@ def _has_run_to_end(attempt: Attempt) -> bool:
 
 
 def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
-    """Return whether an outcome may be only the handler's response to a request to stop."""
+    """Return whether an outcome may be only the handler's response to a request to stop.
+
+    For example, a handler that sees ``is_cancelled`` may return halfway through its work, which
+    looks like a success.
+    """
     if isinstance(outcome, UnsuccessfulEnding):
         return outcome.outcome is Outcome.CANCELLED
     # The success of another framework's task, such as Celery's, stands.
@@ -189,15 +199,14 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
 
 def _with_has_started(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
-    # That matters for any requeue. It also matters when a job that must not start twice is lost or
+    # That is true of any requeue. It is also true when a job that must not start twice is lost or
     # times out: if its handler was never called, the job may still run.
     is_requeue = ending.outcome is Outcome.RELEASED
     is_sole_attempt_lost = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
     if not (is_requeue or is_sole_attempt_lost):
         return ending
-    # The handler was certainly not called if the ending says so, or if the attempt never reached
-    # the phase in which handlers are called (has_begun).
-    if ending.has_started is False or not attempt.has_begun:
+    may_have_called_handler = attempt.has_begun and ending.has_started is not False
+    if not may_have_called_handler:
         return replace(ending, has_started=False)
     # Only the job's row tells whether a child process has called the handler. None leaves the
     # decision to the database.
@@ -221,7 +230,9 @@ def _signals_to_send(
     yield signals.job_finished, arguments
     # isinstance() would read the error's __class__, which the project can override.
     is_requested_retry = will_retry and issubclass(type(error), Retry)
-    if kind in FAILURES and decided.outcome in FAILURES and not is_requested_retry:
+    # The prediction can differ from what was decided, as after a cancellation or a lost lease.
+    has_failed = kind in FAILURES and decided.outcome in FAILURES
+    if has_failed and not is_requested_retry:
         yield signals.job_failed, arguments
 
 
@@ -240,12 +251,15 @@ def _predict_outcome(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
     overrides_cancellation = isinstance(decided, Success) and decided.overrides_cancellation
     is_irrevocable = overrides_cancellation or (kind is Outcome.COMPLETED and is_committed)
+
+    # A request to stop overrides what the handler did.
     if reason is StopReason.LEASE_LOST:
         return Outcome.LOST, has_attempts_left
     if reason is StopReason.FORCE_STOP or kind is Outcome.CANCELLED:
         return Outcome.CANCELLED, False
     if reason is StopReason.CANCELLED and not is_irrevocable:
         return Outcome.CANCELLED, False
+
     # A success finishes the job. If the handler was never called, the job runs again.
     if not isinstance(decided, UnsuccessfulEnding) or decided.has_started is False:
         return kind, kind is not Outcome.COMPLETED

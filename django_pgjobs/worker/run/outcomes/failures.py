@@ -2,6 +2,7 @@
 
 ``classify`` turns a handler's exception into an ending. The other public functions cover attempts
 that the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
+That is the ending of a job that this process can't run (a *refusal*), or that isn't to blame.
 
 A *free retry* is any retry that doesn't count as an attempt. ``next_free_retry`` numbers them by
 cause, so that they can be limited or slowed down. An ending stores those counts in ``outages``.
@@ -68,8 +69,8 @@ from .reporting import log
 from .step_failures import add_handler_frames
 from .uncounted_attempts import may_repeat, uncounted_after_shutdown, uncounted_if_outage
 
-#: A job that this process can't run, because it lacks the code, a key, a migration or the
-#: job's files, is requeued with a delay that grows by this much with each claim.
+#: The delay of a refused job grows by this much with each claim. A process refuses a job if it
+#: lacks the code, a key, a migration or the job's files.
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
 MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
@@ -90,11 +91,11 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     attempt is an ordinary failure: it must neither stop the worker nor be retried forever.
     """
     try:
-        ending = _if_cancelled_by_worker(attempt, error)
+        ending = _ending_if_cancelled(attempt, error)
         if ending is None:
             ending = _classify(attempt, error)
     except BaseException as inspection_error:
-        ending = _uninspectable(attempt, inspection_error)
+        ending = _uninspectable_failure(attempt, inspection_error)
     with suppress(BaseException):
         # Let the kind of job, such as a Celery task, adjust the ending.
         ending = attempt.lifecycle.amend(ending, attempt.context, error)
@@ -105,13 +106,13 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
 def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
-    # A workflow's suspension or an exhausted limit may be wrapped in an exception group.
+    # Unwrap a workflow's suspension or an exhausted limit, which may be in an exception group.
     error = find_suspension(error) or find_limit_exhausted(error) or error
     match error:
         case LimitExhausted():
-            return _limit_exhausted(attempt, error)
+            return _ending_for_exhausted_limit(attempt, error)
         case Snooze() | Suspended():
-            return _with_step_failure(attempt, _snoozed(attempt, error), error)
+            return _with_step_failure(attempt, _ending_for_snooze(attempt, error), error)
         case Cancel():
             return UnsuccessfulEnding(
                 id=job_id,
@@ -124,14 +125,14 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         case EncryptionKeyMissing() | NewerPayload():
             return requeue_for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
-            return _requeue_until_storage_works(attempt, error)
-    ending = _if_arguments_not_rebuilt(attempt, error)
+            return _requeue_for_storage(attempt, error)
+    ending = _ending_if_not_rebuilt(attempt, error)
     if ending is None:
-        ending = isolate_failure(attempt, _failed(attempt, error), error)
+        ending = isolate_failure(attempt, _ending_for_error(attempt, error), error)
     return ending
 
 
-def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
+def _ending_for_snooze(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
     job_id, fence_token = attempt.key
     delay = _checked_delay(error.delay)
     ending = UnsuccessfulEnding(
@@ -145,7 +146,7 @@ def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
 def _with_step_failure(
     attempt: Attempt, ending: UnsuccessfulEnding, error: BaseException
 ) -> UnsuccessfulEnding:
-    """Add the error of a step that is to be retried, so that it is reported like a job's."""
+    """If a workflow is suspended to retry a step, add that step's error, to report it as usual."""
     retry = attempt.lifecycle.retried_step(attempt.context, error)
     if retry is None or attempt.definition is None:
         return ending
@@ -180,7 +181,7 @@ def _with_free_retry(
     return replace(ending, delay=delay, outages=retry.counts)
 
 
-def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
+def _ending_for_exhausted_limit(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
     job = attempt.job
     name = error.limit_name
@@ -191,7 +192,7 @@ def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnd
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
         log(logging.WARNING, message, name, job.id, job.job_name)
     retry = next_free_retry(attempt.context, "exhausted")
-    delay = minimum_retry_delay(
+    extra_delay = minimum_retry_delay(
         retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
     )
     cause = "" if error.__cause__ is None else f" {error_message_text(error.__cause__)}"
@@ -199,11 +200,11 @@ def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnd
         id=job.id,
         fence_token=job.fence_token,
         outcome=Outcome.SNOOZED,
-        # Under its own limit, the job needs no delay: it is blocked and resumes with the others.
-        delay=delay if own_gate else max(delay, duration),
+        # If the job has this limit, it is blocked with the others. Otherwise it needs a delay.
+        delay=extra_delay if own_gate else max(extra_delay, duration),
         error_class=None if error.__cause__ is None else class_path(error.__cause__),
         error_message=storable(error_message_text(error) + cause, MAX_MESSAGE),
-        traceback=format_traceback(error) if delay else None,
+        traceback=format_traceback(error) if extra_delay else None,
         outages=retry.counts,
         exhausted_gate=own_gate or _find_unkeyed_gate(name),
         exhausted_for=duration,
@@ -219,8 +220,8 @@ def _find_unkeyed_gate(name: str) -> str | None:
     return None
 
 
-def _if_cancelled_by_worker(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
-    """Return the ending of a task that the worker itself has cancelled, which is no failure."""
+def _ending_if_cancelled(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
+    """Return the ending of an asyncio task that the worker has cancelled, or else None."""
     if not (isinstance(error, CancelledError) and attempt.pool == ASYNC):
         return None
     if attempt.context.is_cancelled:
@@ -228,7 +229,7 @@ def _if_cancelled_by_worker(attempt: Attempt, error: BaseException) -> Unsuccess
     return requeued(attempt) if attempt.context.is_stopping else None
 
 
-def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
+def _ending_for_error(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending of an ordinary error. It counts, unless the job isn't to blame."""
     job_id, fence_token = attempt.key
     if (definition := attempt.definition) is None:
@@ -273,14 +274,12 @@ def _uncounted_if_blameless(
     return uncounted_if_outage(attempt, failure, error)
 
 
-def _requeue_until_storage_works(
-    attempt: Attempt, error: StorageUnavailable
-) -> UnsuccessfulEnding:
-    """Requeue a job whose files can't be read, and record if the storage itself has failed."""
+def _requeue_for_storage(attempt: Attempt, error: StorageUnavailable) -> UnsuccessfulEnding:
+    """Requeue a job whose arguments are in files that can't be read."""
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
-    ending = _requeue_unrunnable(attempt, class_path(error), str(error))
+    ending = _requeue_refused(attempt, class_path(error), str(error))
     if get_settings().payload_storage is None:
-        # A worker with newer settings can take the job over.
+        # No storage has failed: this worker has none. One with newer settings can run the job.
         return ending
     return replace(ending, outages=next_free_retry(attempt.context, STORAGE_OUTAGE).counts)
 
@@ -293,10 +292,10 @@ def _requeue_until_upcast(attempt: Attempt, error_class: str, problem: str) -> U
     problem = with_restart_advice(problem)
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
-    return replace(_requeue_unrunnable(attempt, error_class, problem), has_started=False)
+    return replace(_requeue_refused(attempt, error_class, problem), has_started=False)
 
 
-def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
+def _ending_if_not_rebuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
     """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
 
     The job is requeued, because a deploy may fix that. But a validator may always reject the
@@ -327,9 +326,8 @@ def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsucce
             "redriven: id=%s name=%s"
         )
         log(logging.WARNING, message, retry.number - 1, job.id, job.job_name)
-    return replace(
-        _requeue_until_upcast(attempt, class_path(error), problem), outages=retry.counts
-    )
+    ending = _requeue_until_upcast(attempt, class_path(error), problem)
+    return replace(ending, outages=retry.counts)
 
 
 def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
@@ -351,9 +349,9 @@ def _with_probe_delay(
     """
     retry = next_free_retry(attempt.context, "breaker")
     attempt_number = attempt.context.attempt
-    # Only the database knows whether a failure was a probe's. So retry.number includes every
-    # failure. Subtracting the earlier attempts leaves those that weren't counted as one.
-    minimum_delay = minimum_retry_delay(retry.number - (attempt_number - 1))
+    # retry.number counts every failure, because only the database knows which were a probe's.
+    failed_probes = retry.number - (attempt_number - 1)
+    minimum_delay = minimum_retry_delay(failed_probes)
     usual_delay = failure.delay
     if usual_delay is None:
         usual_delay = longest_backoff(*backoff_bounds(definition.backoff), attempt_number)
@@ -374,7 +372,7 @@ def _requeue_until_migrated(
     error = MigrationPending(f"A query failed while the migration {migration} was unapplied.")
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
     problem = f"{error}\n{failure.error_class}: {failure.error_message}"
-    ending = _requeue_unrunnable(attempt, class_path(error), problem)
+    ending = _requeue_refused(attempt, class_path(error), problem)
     return replace(ending, traceback=failure.traceback, outages=retry.counts)
 
 
@@ -393,7 +391,9 @@ def _checked_delay(delay: timedelta) -> timedelta:
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
-def _uninspectable(attempt: Attempt, inspection_error: BaseException) -> UnsuccessfulEnding:
+def _uninspectable_failure(
+    attempt: Attempt, inspection_error: BaseException
+) -> UnsuccessfulEnding:
     """Return the ending of an attempt whose exception raised another one when inspected."""
     job_id, fence_token = attempt.key
     # Bypass attribute lookup, because the class may override __traceback__.
@@ -419,7 +419,7 @@ def requeued(
         id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay
     )
     if error is None and not attempt.has_begun:
-        # It was only waiting for a slot.
+        # The job was only waiting for a slot.
         return ending
     return _with_free_retry(attempt, _with_error(ending, error), "requeued")
 
@@ -432,7 +432,7 @@ def requeue_for_newer_code(attempt: Attempt, error_class: str, problem: str) -> 
     problem = with_restart_advice(problem)
     message = "%s The job is requeued for a worker with newer code. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
-    return _requeue_unrunnable(attempt, error_class, problem)
+    return _requeue_refused(attempt, error_class, problem)
 
 
 def refusal_delay(claims: int) -> timedelta:
@@ -440,7 +440,7 @@ def refusal_delay(claims: int) -> timedelta:
     return min(_REQUEUE_DELAY * claims, MAX_REQUEUE_DELAY)
 
 
-def _requeue_unrunnable(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
+def _requeue_refused(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job that this process can't run, with a delay that grows with each claim."""
     return replace(
         requeued(attempt),
@@ -475,9 +475,9 @@ def process_died(
 ) -> UnsuccessfulEnding:
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
-    The exception is a job that was already suspected of crashing processes and has now crashed a
-    fresh one on its own. That is a poison pill, and the job is dead. A process that died from a
-    shutdown's signal hasn't crashed, so its attempt is not counted.
+    But a job that was already suspected of crashing processes, and has now crashed a fresh one on
+    its own, is a poison pill and is dead. A process that died from a shutdown's signal hasn't
+    crashed, so its attempt is not counted.
 
     Args:
         stack: The stack that the process wrote when it crashed. May be empty.

@@ -77,9 +77,10 @@ def prepare_report(
     values bound to loggers. Return None for a success that neither Sentry nor the log would get.
     """
     reporter = find_reporter()
-    if not (
+    is_wanted = (
         reporter or isinstance(outcome, UnsuccessfulEnding) or logger.isEnabledFor(logging.INFO)
-    ):
+    )
+    if not is_wanted:
         return None
     variables = copy_context()
     if reporter:

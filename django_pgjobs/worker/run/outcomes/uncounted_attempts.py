@@ -1,4 +1,4 @@
-"""An attempt that failed because of a shutdown or its database's outage doesn't count.
+"""Don't count an attempt that failed because of a shutdown, or an outage of its database.
 
 A handler can also cause such an error itself, by ending its session or filling the disk, and
 the worker can't tell that from an outage. So a job has a limited number of *free retries*, which
@@ -63,9 +63,10 @@ def uncounted_if_outage(
 
 def _with_connection_error(failure: UnsuccessfulEnding, outage: Exception) -> UnsuccessfulEnding:
     """Record why the worker couldn't connect, in front of the error that the handler raised."""
+    denial_class = classify_denial(outage)
     return replace(
         failure,
-        error_class=class_path(classify_denial(outage)()),
+        error_class=class_path(denial_class()),
         error_message=storable(f"{failure.error_class}: {failure.error_message}", MAX_MESSAGE),
     )
 
@@ -86,16 +87,14 @@ def requeue_without_process(attempt: Attempt) -> UnsuccessfulEnding:
 
 
 def uncounted_after_shutdown(attempt: Attempt, failure: UnsuccessfulEnding) -> UnsuccessfulEnding:
-    """Like ``uncounted_if_outage``, after a stop signal.
-
-    ``retry_on`` and ``discard_on`` don't apply.
-    """
+    """Like ``uncounted_if_outage``, for a failure that a shutdown's signal has caused."""
     retry = next_free_retry(attempt.context, SHUTDOWN)
     if attempt.runs_once or not retry.is_allowed:
         return failure
     return replace(
         failure,
         outcome=Outcome.RELEASED,
+        # Retry even if the job's retry_on or discard_on option rules out this class of error.
         may_retry=True,
         delay=timedelta(0),
         fingerprint=None,
