@@ -82,8 +82,10 @@ DUMP_SIGNAL: Final = getattr(signal, "SIGURG", signal.SIGTERM)
 
 _PR_SET_PDEATHSIG: Final = 1
 
-#: Seconds between checks for new progress from the handler, and for more output.
+#: Seconds between checks for new progress from the handler.
 _REPORT_EVERY: Final = 0.2
+
+#: Seconds between those checks once the handler has output to pass on too.
 _RELAY_EVERY: Final = 0.05
 
 #: Set when a force stop has begun, which ends with this process killing itself.
@@ -107,7 +109,7 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
         parent: The worker's process id.
     """
     _ignore_stop_signals()
-    # A forked child needs no such request, because the template kills it if its worker dies.
+    # A forked child needn't ask the kernel: the template kills it if its worker dies.
     if not is_preloaded():
         _die_with(parent)
     isolate_forks()
@@ -178,6 +180,7 @@ class Child:
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._create_attempt(job, is_chunked=is_chunked)
             attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
+
             # Run the job. The list of threads shows afterward which ones the handler has started.
             return_pooled_connections()
             threads = threading.enumerate()
@@ -188,6 +191,7 @@ class Child:
                 self._attempt = None
                 self._sent_extra_seconds = 0.0
             faulthandler.cancel_dump_traceback_later()
+
             # Send the last output, clean up, and then send the outcome.
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)

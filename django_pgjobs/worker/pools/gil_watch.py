@@ -81,7 +81,7 @@ class GilMonitor:
                 log_in_thread(logging.WARNING, _MESSAGE, name)
 
     def _warn_if_gil_turned_on(self) -> None:
-        # PYTHON_GIL=1 sets the flag.
+        # With PYTHON_GIL=1, which sets this flag, the GIL is on by choice.
         if not IS_FREE_THREADED or getattr(sys.flags, "gil", None):
             return
         self._checks_with_gil = self._checks_with_gil + 1 if _is_gil_on() else 0

@@ -83,7 +83,7 @@ class LoopPool:
         self._waiting: deque[Attempt] = deque()
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
-        # Both the loop's thread and abandon() remove entries.
+        # Each attempt's task and ORM thread. Both the loop's thread and abandon() remove entries.
         self._running: dict[Attempt, tuple[asyncio.Task[None], OrmThread]] = {}
         self._interrupted: set[Attempt] = set()
         self._abandoned: dict[Attempt, OrmThread] = {}
@@ -272,6 +272,7 @@ class LoopPool:
         """Start waiting attempts in the free slots, or try again soon if none may start now."""
         if self._orm_thread_cycle is None or self._is_paused:
             return
+        # Ask with a timeout of 0, because the loop must not block.
         if not self._may_start(0):
             self._is_paused = True
             self._loop.call_later(_PAUSE, self._resume)

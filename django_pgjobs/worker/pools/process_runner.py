@@ -157,8 +157,8 @@ class ProcessRunner:
         # A suspected poison pill needs a process that no other job can have damaged. But one crash
         # can make hundreds of suspects, so those that succeed pass their process on to the next.
         is_used = self._process is not None and self._process.jobs_run > 0
-        needs_unused = attempt.is_suspect and not self._last_suspect_succeeded
-        if is_used and (needs_unused or self.needs_fresh_process(attempt)):
+        must_isolate_suspect = attempt.is_suspect and not self._last_suspect_succeeded
+        if is_used and (must_isolate_suspect or self.needs_fresh_process(attempt)):
             self.close()
         self._last_suspect_succeeded = False
         process = self.prepare()
@@ -282,7 +282,7 @@ class ProcessRunner:
             alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, KillReason.TIMEOUT)
             self._alarms.append(alarm)
         if definition is not None:
-            # The progress timeout is tracked in the worker, because that renews the lease.
+            # Start only the progress timeout. The worker tracks it, because it renews the lease.
             start_timeouts(attempt.context, None, definition.progress_timeout)
             if attempt.acknowledges_early:
                 # The handler records its own start, as a Celery task may, and never runs again.
@@ -365,10 +365,15 @@ class ProcessRunner:
     def _explain_exit(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
     ) -> tuple[UnsuccessfulEnding, Exception]:
-        """Return the ending and the error of an attempt whose process has ended."""
+        """Return the ending and the error of an attempt whose process has ended.
+
+        ``is_first`` says whether the attempt was the first that the process ran.
+        """
         if end.killed is KillReason.STOPPED or not end.has_begun:
             error = JobInterrupted(str(end))
-            ending = requeued(attempt, error=None if end.killed is KillReason.STOPPED else error)
+            # An ordinary shutdown is no error of the job's, so none is stored.
+            stored_error = None if end.killed is KillReason.STOPPED else error
+            ending = requeued(attempt, error=stored_error)
             return replace(ending, has_started=end.has_begun), error
         if end.killed is KillReason.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")

@@ -210,7 +210,7 @@ class ProcessPool:
                 return False
             self._free_runners -= 1
             del self._runners[runner]
-            # Wake another runner, in case this one has admitted a suspect that it won't run.
+            # Wake another runner, in case this one has queued a suspect that it won't run.
             self._changed.notify()
             return True
 

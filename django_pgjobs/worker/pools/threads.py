@@ -135,7 +135,7 @@ class ThreadPool:
         # An async handler that runs in this pool has a task, and cancelling that is enough.
         if cancel_noted_task(attempt.handler_context):
             return
-        # Raise SystemExit in a shutdown. The handler might report JobTimeout as a failure.
+        # In a shutdown, raise SystemExit: the handler might report JobTimeout as a failure.
         is_shutdown = attempt.context.is_stopping and not attempt.is_lost
         kind = SystemExit if is_shutdown else JobTimeout
 
