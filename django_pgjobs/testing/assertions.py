@@ -242,7 +242,10 @@ def _read_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
 
 
 def _expected_time(at: object, delay: object, start: F) -> Any:
-    """Return the time to filter by: ``at``, the column ``start`` plus ``delay``, or None."""
+    """Return the time to filter by: ``at``, the column ``start`` plus ``delay``, or None.
+
+    ``at`` counts only if it is a datetime, and ``delay`` only if it is a timedelta.
+    """
     if isinstance(at, datetime):
         return to_aware_utc(at)
     return start + delay if isinstance(delay, timedelta) else None

@@ -114,7 +114,7 @@ def undo_double_counting() -> None:
 def _make_younger(duration: timedelta) -> None:
     """Move timestamps forward again, by time that was counted twice."""
     for model in _AGING_MODELS:
-        # These don't follow a frozen clock.
+        # Circuit breakers and their counts don't follow a frozen clock, so they aged only once.
         if model not in {Breaker, OutcomeCount}:
             make_older(model.objects.all(), -duration)
 
@@ -125,7 +125,7 @@ def _advance_shard(passed: timedelta, double_counted: timedelta, schedule_ids: l
         make_older(model.objects.all(), passed)
     if double_counted:
         _make_younger(double_counted)
-    _drop_elapsed_uses()
+    _drop_elapsed_rate_limit_uses()
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
         fired, ahead = fire_schedules(schedules, passed, elapsed=double_counted)
@@ -134,7 +134,7 @@ def _advance_shard(passed: timedelta, double_counted: timedelta, schedule_ids: l
     count_for_quotas()
 
 
-def _drop_elapsed_uses() -> None:
+def _drop_elapsed_rate_limit_uses() -> None:
     """Delete the recorded starts that are older than their rate limit's period.
 
     In production they count a little longer, as a margin for network latency. A test that advances
@@ -176,8 +176,8 @@ def _pin_uids(jobs: models.QuerySet[Any]) -> None:
 
     A job's uid is otherwise derived from its ``created_at``, which is about to change.
     """
-    seen = jobs.filter(claims__gt=0).exclude(status="completed")
-    for pk, created_at, meta in seen.values_list("pk", "created_at", "meta"):
+    may_run_again = jobs.filter(claims__gt=0).exclude(status="completed")
+    for pk, created_at, meta in may_run_again.values_list("pk", "created_at", "meta"):
         if UID not in (meta or {}):
             uid = derive_uid(pk, epoch_microseconds(created_at))
             jobs.filter(pk=pk).update(meta=(meta or {}) | {UID: uid})

@@ -37,7 +37,10 @@ def is_frozen() -> bool:
 
 
 def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
-    """Return a statement and its parameters, with Python's time if that is frozen."""
+    """Return a statement and its parameters, with Python's time if that is frozen.
+
+    This also restarts the ``stopwatch``, which measures from the latest statement.
+    """
     now = datetime.now(UTC)
     stopwatch.restart(now)
     if not is_frozen() or _BREAKER_STATEMENT.search(sql):

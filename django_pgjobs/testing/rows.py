@@ -66,7 +66,7 @@ def make_job(
         InvalidPayload: The arguments don't match the handler, or cannot be serialized.
     """
     target_status = JobStatus(status)
-    # Give a scheduled job a delay unless it has one, and take the debounce delay from any other.
+    # A job that should be scheduled needs a delay. Any other must not wait for its debounce.
     if is_task(job):
         if not runs_as_job(job):
             raise TypeError(explain_other_backend(job))
@@ -104,7 +104,7 @@ def _simulate_attempt(job_id: JobId, target_status: JobStatus) -> None:
     worker_id = WorkerId(new_process_id())
     claimed = _claim(job_id, worker_id)
     if target_status == JobStatus.COMPLETED:
-        success = Success(claimed.id, claimed.fence_token, None)
+        success = Success(claimed.id, claimed.fence_token, result=None)
         complete_jobs(connection, [success], worker_id=worker_id)
     elif target_status != JobStatus.RUNNING:
         ending = UnsuccessfulEnding(

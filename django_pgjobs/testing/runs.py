@@ -218,6 +218,7 @@ def _claim_next(workers: list[InlineWorker]) -> tuple[InlineWorker, Attempt] | N
 
 
 def _run_to_end(worker: InlineWorker, attempt: Attempt, last_step: str | None) -> list[JobRun]:
+    """Run an attempt in the ordinary way. Return a run for each job of its chunk."""
     return _run(worker, attempt, partial(Journal, last_step=last_step))
 
 

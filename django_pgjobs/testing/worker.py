@@ -351,6 +351,7 @@ class InlineWorker(Worker):
             self._execution.run(attempt)
 
     def _stop_if_all_shards_empty(self, database_worker: DatabaseWorker) -> None:
+        """Called by the claimer when it finds no job. Tell ``claim``, instead of stopping."""
         self._is_empty = True
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
