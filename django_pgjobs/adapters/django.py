@@ -1,8 +1,7 @@
 """The undocumented names in Django that the package reads, sets or wraps.
 
-Python lets us set a name that Django no longer reads, so most renames would raise no error.
-
-So each ``Assumption`` here has a *probe* that checks them, and says what goes wrong if they
+Python lets us set a name that Django no longer reads, so most renames would raise no error. Each
+``Assumption`` here therefore has a *probe* that checks the names, and says what goes wrong if they
 change.
 """
 

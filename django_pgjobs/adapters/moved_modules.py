@@ -42,6 +42,7 @@ class MovedModules(MetaPathFinder, Loader):
 
 
 def _new_path(path: str) -> str | None:
+    """Return today's path of a moved module, or of a module in a moved package, or else None."""
     package, _, module = path.rpartition(".")
     return f"{MOVED[package]}.{module}" if package in MOVED else MOVED.get(path)
 

@@ -67,8 +67,8 @@ def _read(name: str, kind: str, value: Any) -> Any:
 def _read_list(name: str, value: Any) -> Any:
     """Convert text or a list to a tuple, without blank entries."""
     if isinstance(value, str):
-        # Split at spaces too, except in limit names and in addresses such as "Ann
-        # <ann@example.com>", which can contain them.
+        # Split at spaces too, unless the entries can contain them: limit names, and addresses
+        # such as "Ann <ann@example.com>".
         return tuple(parsing.parse_list(value, spaces=not name.endswith(("_limits", "_emails"))))
     if not isinstance(value, list | tuple):
         return value

@@ -72,8 +72,8 @@ logger: Final = logging.getLogger("django_pgjobs")
 
 _ADDRESS: Final = re.compile(r"[^@\s,;]+@[^@\s,;]+")
 
-_SHORTEST_INTERVAL: Final = timedelta(milliseconds=100)
-_LONGEST_INTERVAL: Final = timedelta(hours=1)
+_SHORTEST_ALERT_INTERVAL: Final = timedelta(milliseconds=100)
+_LONGEST_ALERT_INTERVAL: Final = timedelta(hours=1)
 
 
 def check_fields(values: PgJobsSettings) -> None:
@@ -256,7 +256,7 @@ def check_alerts(values: PgJobsSettings) -> None:
                 f"PGJOBS[{key!r}] must be one ASCII URL that starts with https:// or http://, "
                 "without spaces, a user name or a password."
             )
-    if not _SHORTEST_INTERVAL <= values.alert_interval <= _LONGEST_INTERVAL:
+    if not _SHORTEST_ALERT_INTERVAL <= values.alert_interval <= _LONGEST_ALERT_INTERVAL:
         raise ImproperlyConfigured(
             "PGJOBS['ALERT_INTERVAL'] must be between 0.1 seconds and an hour, not "
             f"{values.alert_interval}."

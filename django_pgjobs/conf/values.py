@@ -30,8 +30,8 @@ _RELEASE_VARIABLES: Final = (
     "RENDER_GIT_COMMIT",
 )
 
+# The built-in middleware: for OpenTelemetry, and for forwarding jobs to Celery's broker.
 _TRACING: Final = "django_pgjobs.definitions.attempts.tracing.trace_attempts"
-
 _HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
 
 
@@ -39,9 +39,9 @@ class _Default(timedelta):
     """Marks a duration that the project has not set, so it can be derived from another one."""
 
 
-_LEASE: Final = _Default(seconds=45)
+_DEFAULT_LEASE: Final = _Default(seconds=45)
 
-_HEARTBEAT: Final = _Default(seconds=15)
+_DEFAULT_HEARTBEAT: Final = _Default(seconds=15)
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -184,9 +184,9 @@ class PgJobsSettings:
     prefetch: bool = True
     #: How long an attempt counts as alive without a lease renewal, and so how long a dead worker's
     #: jobs wait before they run again. If unset, it grows to cover three heartbeats.
-    lease_duration: timedelta = _LEASE
+    lease_duration: timedelta = _DEFAULT_LEASE
     #: Time between lease renewals: at most a third of the lease. If unset, it shrinks to fit.
-    heartbeat_interval: timedelta = _HEARTBEAT
+    heartbeat_interval: timedelta = _DEFAULT_HEARTBEAT
     #: How long handlers keep running while their worker can't reach the database: at most five
     #: minutes. A job in a group or under a declared concurrency limit stops with its lease, as all
     #: do with None.
@@ -391,10 +391,11 @@ def _derive_defaults(values: PgJobsSettings) -> None:
     lease = values.lease_duration
     heartbeat = values.heartbeat_interval
     if isinstance(heartbeat, _Default):
-        effective_lease = _LEASE if isinstance(lease, _Default) else lease
-        heartbeat = _as_default(max(min(_HEARTBEAT, effective_lease // 3), timedelta.resolution))
+        effective_lease = _DEFAULT_LEASE if isinstance(lease, _Default) else lease
+        fitting_heartbeat = min(_DEFAULT_HEARTBEAT, effective_lease // 3)
+        heartbeat = _as_default(max(fitting_heartbeat, timedelta.resolution))
     if isinstance(lease, _Default):
-        lease = _as_default(min(max(_LEASE, heartbeat * 3), LONGEST_DURATION))
+        lease = _as_default(min(max(_DEFAULT_LEASE, heartbeat * 3), LONGEST_DURATION))
     object.__setattr__(values, "lease_duration", lease)
     object.__setattr__(values, "heartbeat_interval", heartbeat)
 

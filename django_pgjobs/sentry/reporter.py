@@ -130,6 +130,7 @@ class Reporter:
 
     def note_end(self, context: JobContext, error: BaseException | None, *, is_dead: bool) -> None:
         """Check in for a job that is over, and send its error if it is dead."""
+        # This is None outside the attempt's scope, as when the worker reports for a dead child.
         running = _current_attempt.get()
         # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
         with _sdk.isolation_scope() as scope:

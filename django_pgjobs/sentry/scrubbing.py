@@ -21,9 +21,12 @@ from ..adapters import Assumption
 #: The key of an event's hint that decides whether it is scrubbed.
 IS_PRIVATE: Final = "is_private_to_pgjobs"
 
+#: The key of the probe's hint. Its value is a callback, which a scrubber calls with the event.
 _ON_PROBE: Final = "on_pgjobs_probe"
+
 _FILTERED: Final = "[Filtered]"
 
+# The parts of an event that scrubbing keeps.
 _OWN_CONTEXTS: Final = ("trace", "runtime", "job")
 _OWN_TAGS: Final = ("job.name", "job.queue", "job.tenant", "celery_task_id")
 _BREADCRUMB_KEYS: Final = ("type", "category", "level", "timestamp")
