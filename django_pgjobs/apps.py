@@ -140,10 +140,10 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
             wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
         return
-    unapplied = {
+    to_unapply = {
         (migration.app_label, migration.name) for migration, backwards in plan if backwards
     }
-    if ("django_pgjobs", "0001_initial") in unapplied:
+    if ("django_pgjobs", "0001_initial") in to_unapply:
         _warn_of_unfinished_jobs(using)
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):

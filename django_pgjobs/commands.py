@@ -75,7 +75,10 @@ def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job
             f"There is already a job named {name!r}. To schedule {words[0]} again, pass another "
             "name to schedule_command(…, name=…)."
         ) from error
-    vars(handler).setdefault(IMPLIED_LIMITS, {})[name] = is_limit_implied
+    # Note whether the concurrency limit is ours, and not the project's. Jobs with the same command
+    # line share a handler, so the note is kept by job name, and only once the name is accepted.
+    implied_limits = vars(handler).setdefault(IMPLIED_LIMITS, {})
+    implied_limits[name] = is_limit_implied
     return declared
 
 
@@ -95,6 +98,7 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
     """Return the handler that runs a command line, and turns its exit code into an outcome."""
 
     def run_command(context: JobContext) -> None:
+        # A job that has a process to itself can redirect that process's file descriptors.
         capture = _capture_process if context._owns_process else _capture_thread
         with _OutputBuffer(context) as buffer, capture(buffer) as output:
             try:
@@ -109,8 +113,9 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
                     failure = CommandError(f"{words[0]} exited with {how}")
                     # Keep the traceback of the exit, because errors are grouped by their frames.
                     raise failure.with_traceback(error.__traceback__) from error
-                # The worker has to see a successful exit too, to check whether it rolled back a
-                # transaction. And a bare SystemExit may be the worker's way of stopping the job.
+                # The command has succeeded. With EXACT_OUTCOMES, the worker has to see that exit
+                # too, to check whether it rolled back a transaction. Otherwise the exit ends here,
+                # unless it may be the bare SystemExit with which the worker stops a job.
                 if get_settings().exact_outcomes or (context.is_stopping and code is None):
                     raise
 
@@ -140,21 +145,22 @@ def _capture_process(buffer: _OutputBuffer) -> Iterator[TextIO]:
         is_last = False
         while not is_last:
             is_last = is_done.is_set()
-            if select([source], [], [], 0 if is_last else 0.05)[0]:
+            readable, _, _ = select([source], [], [], 0 if is_last else 0.05)
+            if readable:
                 buffer.write(os.read(source, 2**20))  # enough to empty the pipe
 
     copier = Thread(target=copy, name="pgjobs-output", daemon=True)
     copier.start()
-    out = os.dup(1)
-    err = os.dup(2)
+    original_out = os.dup(1)
+    original_err = os.dup(2)
     _redirect(sink, sink)
     try:
         yield sys.stdout
     finally:
-        _redirect(out, err)
+        _redirect(original_out, original_err)
         is_done.set()
         copier.join()
-        for descriptor in (source, sink, out, err):
+        for descriptor in (source, sink, original_out, original_err):
             os.close(descriptor)
 
 

@@ -90,8 +90,8 @@ class LaterField(LaterBase):
     def select_format(self, compiler: SQLCompiler, sql: str, params: Any) -> Any:
         query = compiler.query
         table, _, column = sql.rpartition(".")
-        is_plain = not (query.subquery or query.distinct or query.group_by)
-        if not (is_plain and table.strip('"') == self.model._meta.db_table):
+        is_simple_select = not (query.subquery or query.distinct or query.group_by)
+        if not (is_simple_select and table.strip('"') == self.model._meta.db_table):
             return sql, params
         # If the table lacks the column, PostgreSQL resolves its name in the outer query, where it
         # is null.

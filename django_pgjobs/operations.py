@@ -334,10 +334,10 @@ def start_bulk_action(
     options = read_bulk_options(action, matching, at, queue, job)
     require_selection(matching)
     ask = partial(bulk.ask, reason=reason, options=options, pace=pace, request_id=uuid4().hex)
-    parts = ask_each(
+    ids_by_shard = ask_each(
         lambda: ask(user, action, matching, total=bulk.count_jobs(user, matching).count).pk
     )
-    return int(next(iter(parts.values())))
+    return int(next(iter(ids_by_shard.values())))
 
 
 def stop_bulk_action(action_id: int, *, reason: str = "", user: Actor = None) -> bool:
