@@ -1,14 +1,22 @@
 """Choose the database connection that sends a Celery task, or stores a result or a chord.
 
-Ordinarily, ``delay()`` uses Django's connection. So the send *joins* the caller's transaction: it
-commits or rolls back with it. That is ``connection_for_send``. A result is stored outside that
-transaction, as in any other result backend. That is ``connection_outside_transaction``.
+There are two kinds of write:
 
-Inside a task, both prefer a *clean* connection, a separate one that runs only our statements (see
-connections.py). The task's *body*, its own function, can leave Django's connection in any state:
-closed by the server, busy, in a transaction, or with another search_path or role. We don't repair
-that, because Celery callbacks such as ``on_success()`` may still need that state. So there, we
-use Django's connection only to join a transaction that the task's code will end.
+- ``delay()`` *joins* the caller's transaction: the send commits or rolls back with it. It uses
+  ``connection_for_send``, which ordinarily lends Django's own connection.
+- A result is stored outside that transaction, as in any other result backend. It uses
+  ``connection_outside_transaction``. If Django's connection won't do, that borrows a *clean*
+  connection: a separate one that runs only our statements (see connections.py).
+
+Inside a task, Django's connection can't be trusted. The task's *body*, its own function, can leave
+it in any state: closed by the server, busy, in a transaction, or with another search_path or role.
+We don't repair that, because Celery callbacks such as ``on_success()`` may still need that state.
+So inside a task, Django's connection is used only to join a transaction that the task's code will
+end. All other writes go through a clean one.
+
+For example, a body returns without ending its transaction, and Celery then sends the next step of
+its chain. If that send joined the transaction, it would never commit. So the worker calls
+``note_body_ended``, after which a send no longer joins what the body has left open.
 """
 
 from __future__ import annotations
@@ -31,19 +39,19 @@ from .connections import clean_connection, has_kept_connections, is_in_test, is_
 from .messages import find_task_id
 
 #: The attribute of Django's connection that holds the clean connection its thread has borrowed.
-_BORROWED: Final = "pgjobs_borrowed"
+_BORROWED_ATTRIBUTE: Final = "pgjobs_borrowed"
 
-_OPEN_STATUSES: Final = {TransactionStatus.INTRANS, TransactionStatus.INERROR}
+_IN_TRANSACTION_STATUSES: Final = {TransactionStatus.INTRANS, TransactionStatus.INERROR}
 
 
-class _ReturnedTask(NamedTuple):
-    """A task whose body has ended, and the ``atomic()`` blocks that it has left open."""
+class _EndedBody(NamedTuple):
+    """The job of a body that has ended, and the ``atomic()`` blocks that it has left open."""
 
     context: JobContext
-    blocks: list[Atomic]
+    open_blocks: list[Atomic]
 
 
-_last_return: Final[ContextVar[_ReturnedTask | None]] = ContextVar(
+_last_ended_body: Final[ContextVar[_EndedBody | None]] = ContextVar(
     "pgjobs_celery_return", default=None
 )
 
@@ -52,12 +60,12 @@ def note_body_ended() -> None:
     """Note that the running task's body has ended, and won't commit what it has left open."""
     if (context := running_job()) is not None:
         blocks = [block for alias in get_shards() for block in connections[alias].atomic_blocks]
-        _last_return.set(_ReturnedTask(context, blocks))
+        _last_ended_body.set(_EndedBody(context, blocks))
 
 
 def has_body_ended() -> bool:
     """Return whether the running task's body has ended."""
-    return _find_returned_task() is not None
+    return _find_ended_body() is not None
 
 
 def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
@@ -65,18 +73,22 @@ def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
     django_connection = connections[alias]
     # If this thread has borrowed a clean connection, join that. This sends a chord's callback in
     # the transaction that counts the chord's last member.
-    borrowed: BaseDatabaseWrapper | None = getattr(django_connection, _BORROWED, None)
+    borrowed: BaseDatabaseWrapper | None = getattr(django_connection, _BORROWED_ATTRIBUTE, None)
     if borrowed is not None:
         return borrowed
-    if (returned := _find_returned_task()) is None:
+    ended_body = _find_ended_body()
+    if ended_body is None:
+        # The ordinary case: the caller is a view, for example, or a body that is still running.
         return django_connection if _has_transaction(django_connection) else None
     # The body has ended, so nothing will commit the blocks that it left open. Join only a
     # transaction that was opened since, by a callback such as on_success().
-    # commit_on_exit is False if autocommit was off when the outermost atomic() began.
-    will_commit = django_connection.in_atomic_block and django_connection.commit_on_exit
-    if will_commit and django_connection.atomic_blocks[0] not in returned.blocks:
-        return django_connection
-    return None
+    if not django_connection.in_atomic_block:
+        return None
+    if not django_connection.commit_on_exit:
+        # Autocommit was off when the outermost atomic() began, so that block won't commit.
+        return None
+    outermost_block = django_connection.atomic_blocks[0]
+    return None if outermost_block in ended_body.open_blocks else django_connection
 
 
 def joins_transaction() -> bool:
@@ -88,8 +100,8 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
     """Lend the connection for a write that belongs to the caller's transaction, if it has one."""
     if (joined := joined_connection(alias)) is not None:
         return nullcontext(joined)
+    # There is no transaction to join, so the write commits at once on any connection.
     django_connection = connections[alias]
-    # There is no transaction to join.
     if _is_in_task():
         return connection_outside_transaction(alias)
     # Don't open Django's connection in a thread that has a clean one to use instead.
@@ -102,9 +114,13 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
 
 @contextmanager
 def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
-    """Lend a connection that isn't in the caller's transaction, unless that is a TestCase's."""
+    """Lend a connection that isn't in the caller's transaction.
+
+    Nested calls get the same connection. A TestCase is the exception: its writes stay in its
+    transaction, so that they are rolled back after the test.
+    """
     django_connection = connections[alias]
-    if (borrowed := getattr(django_connection, _BORROWED, None)) is not None:
+    if (borrowed := getattr(django_connection, _BORROWED_ATTRIBUTE, None)) is not None:
         yield borrowed
     elif _may_use_django_connection(django_connection):
         yield django_connection
@@ -114,17 +130,18 @@ def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
             # connection_created, which must see Django's own connection.
             clean.ensure_connection()
             try:
-                setattr(django_connection, _BORROWED, clean)
+                setattr(django_connection, _BORROWED_ATTRIBUTE, clean)
                 yield clean
             finally:
-                setattr(django_connection, _BORROWED, None)
+                setattr(django_connection, _BORROWED_ATTRIBUTE, None)
 
 
 @contextmanager
 def as_django_connection(connection: BaseDatabaseWrapper) -> Iterator[None]:
-    """Make a connection the one that Django returns for its alias.
+    """Make ``connections[alias]`` return this connection, so that ``atomic()`` and so on use it.
 
-    The project's code must see Django's own, on which it may keep state such as a tenant.
+    Don't run the project's code while a clean connection stands in. That code must see Django's
+    own connection, on which it may keep state such as a tenant.
     """
     previous = connections[connection.alias]
     try:
@@ -138,28 +155,36 @@ def _may_use_django_connection(django_connection: BaseDatabaseWrapper) -> bool:
     """Return whether Django's own connection will do for ``connection_outside_transaction``."""
     if is_in_test(django_connection):
         return True
-    # Not if it is in a transaction, if this thread keeps clean connections open anyway, or if a
-    # task's body has ended and may have left it in any state.
-    if _has_transaction(django_connection) or has_kept_connections() or has_body_ended():
+    if _has_transaction(django_connection):
         return False
-    # Use it in tests, where the runner has to see the queries to count or to forbid them.
-    # Elsewhere, use it only if it is already open and no task can have changed its state.
-    return is_test_run() or (django_connection.connection is not None and not _is_in_task())
+    if has_kept_connections():
+        # This thread keeps a clean connection open anyway.
+        return False
+    if has_body_ended():
+        # The body may have left Django's connection in any state.
+        return False
+    if is_test_run():
+        # The test runner has to see the queries, to count or to forbid them.
+        return True
+    # Use it only if it is already open, and no task can have changed its state.
+    return django_connection.connection is not None and not _is_in_task()
 
 
 def _has_transaction(connection: BaseDatabaseWrapper) -> bool:
     """Like ``is_in_transaction``, and also after a ``BEGIN`` that Django doesn't know of."""
     session = connection.connection
-    is_open = session is not None and session.info.transaction_status in _OPEN_STATUSES
-    return is_open or is_in_transaction(connection)
+    if session is not None and session.info.transaction_status in _IN_TRANSACTION_STATUSES:
+        return True
+    return is_in_transaction(connection)
 
 
 def _is_in_task() -> bool:
+    """Return whether a job is running in this context, and is a Celery task."""
     context = running_job()
     return context is not None and find_task_id(claimed_meta(context)) is not None
 
 
-def _find_returned_task() -> _ReturnedTask | None:
+def _find_ended_body() -> _EndedBody | None:
     """Return what ``note_body_ended`` has recorded, if that is about the running job."""
-    last = _last_return.get()
+    last = _last_ended_body.get()
     return last if last is not None and last.context is running_job() else None

@@ -7,6 +7,9 @@ There are three sources:
 - *Shared* connections are a small pool for all other threads of a process.
 - *Sender* threads run queries for a caller that can't: a coroutine, or code that has to write
   outside its own open transaction.
+
+Kept and shared connections are *clean*: they run only our statements, so no task can have changed
+their state. bookkeeping.py decides when to use one.
 """
 
 from __future__ import annotations

@@ -91,6 +91,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
     # As in our workers, the handler is not bound to its job's shard.
     with on_shard(None):
         _execution().run(attempt)
+    # The job as it was stored. Empty if a duplicate delivery has already inserted it.
     stored = []
     match attempt.outcome:
         case Success() as success:
@@ -98,6 +99,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
             stored = [EndedJob(success.id, JobStatus.COMPLETED, None)]
         case UnsuccessfulEnding() as ending:
             stored = _adopt(job, ending, worker_id, reserved.now)
+    # The execution has left a function that reports the outcome once that is stored.
     report = attempt.report
     attempt.report = None
     if stored and report:

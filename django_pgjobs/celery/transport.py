@@ -53,7 +53,7 @@ class BrokerUnavailable(db.OperationalError, exceptions.OperationalError):  # ty
 
 
 @contextmanager
-def _as_broker() -> Iterator[None]:
+def _as_broker_error() -> Iterator[None]:
     """Raise a database outage in the block as the error that Celery expects of a broker."""
     try:
         yield
@@ -66,7 +66,7 @@ def _as_broker() -> Iterator[None]:
 
 def _run_retrying(function: Callable[[], T]) -> T:
     """Run a command that is safe to repeat."""
-    with _as_broker():
+    with _as_broker_error():
         return call_blocking(lambda: call_retrying(function, ONE_RETRY))
 
 
@@ -103,7 +103,7 @@ class Channel(BusChannel):
         """Enqueue a task, or publish a message to the bus."""
         message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
         if self.is_bus_exchange(exchange):
-            with _as_broker():
+            with _as_broker_error():
                 super().basic_publish(message, exchange, routing_key)
         elif "task" in message["headers"]:
             queues = self._route(exchange, routing_key) if exchange else [routing_key]
@@ -119,7 +119,7 @@ class Channel(BusChannel):
     def _send(self, outgoing: OutgoingMessage) -> None:
         """Enqueue a task. The running task's own retry is held back until that task ends."""
         if not hold_retry(outgoing):
-            with _as_broker():
+            with _as_broker_error():
                 outgoing.send()
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
@@ -139,7 +139,7 @@ class Channel(BusChannel):
     def basic_consume(self, queue: str, no_ack: bool, *args: Any, **kwargs: Any) -> None:
         """Start a consumer. Only Celery's worker can consume tasks, because they need leases."""
         if self.is_bus_queue(queue):
-            with _as_broker():
+            with _as_broker_error():
                 super().basic_consume(queue, no_ack, *args, **kwargs)
             return
         if (worker := self.connection.worker) is None:

@@ -45,7 +45,7 @@ logger: Final = logging.getLogger("django_pgjobs")
 #: Seconds between a process's batches of writes.
 _WRITE_EVERY: Final = 0.1
 
-#: Seconds between its polls, with and without LISTEN.
+#: Seconds between the reader's polls, with and without LISTEN.
 _POLL_EVERY: Final = 1.0
 _POLL_WITHOUT_LISTEN_EVERY: Final = 0.2
 
@@ -216,6 +216,7 @@ class _Reader(_OnDemandThread):
     def _step(self, session: Session) -> None:
         """Wait for a notification or for the next poll, and then read the new messages."""
         connection = session.connection
+        # Whether LISTEN is on, and no notification has arrived.
         is_quiet = False
         if not may_listen(connection):
             sleep(_POLL_WITHOUT_LISTEN_EVERY)

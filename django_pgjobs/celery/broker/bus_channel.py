@@ -163,8 +163,8 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     def _subscribe(self, queue: str) -> bus.Subscription:
         """Open a subscription to the exchange that a queue is bound to."""
-        (exchange, key, _), *others = self.state.queue_bindings(queue)
-        if others:
+        (exchange, key, _), *other_bindings = self.state.queue_bindings(queue)
+        if other_bindings:
             raise ImproperlyConfigured(
                 f"The broadcast queue {queue!r} must have only one binding."
             )

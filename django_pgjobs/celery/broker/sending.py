@@ -152,7 +152,7 @@ class OutgoingMessage:
         waiting.note_sent(alias, str(self.headers["id"]))
 
     def _send_once(self, alias: str, job: NewJob, tenant: str = "") -> None:
-        """Retry an enqueue during an outage, unless it turns out to have been committed.
+        """Insert the job, and retry during an outage without inserting it twice.
 
         If the connection fails during the insert, the row may have been committed all the same. So
         the next try first looks for it. ``tenant`` is the row-level security setting to use, if

@@ -125,8 +125,8 @@ def _compare_task(task: Any, options: TransportOptions) -> Iterator[Difference]:
 
 def _compare_time_limit(task: Any) -> Iterator[Difference]:
     conf = task.app.conf
-    hard = task.time_limit or conf.task_time_limit
-    if limit := hard or task.soft_time_limit or conf.task_soft_time_limit:
+    hard_limit = task.time_limit or conf.task_time_limit
+    if limit := hard_limit or task.soft_time_limit or conf.task_soft_time_limit:
         if choose_pool(task.app) == THREADS:
             yield Difference("time_limit", f"{limit} s")
         if float(limit) > get_settings().shutdown_timeout.total_seconds():
@@ -145,7 +145,8 @@ def compare_app(app: Any) -> Iterator[Difference]:
         yield Difference("pool", conf.worker_pool)
     if conf.worker_send_task_events or conf.task_send_sent_event:
         yield Difference("events")
-    # While there is a broker, a setting that depends on its URL is still off.
+    # A project may set CELERY_TASK_ALWAYS_EAGER to "not BROKER_URL". That is off while it has a
+    # broker, and would turn on after the switch.
     may_turn_eager = hasattr(settings, "CELERY_TASK_ALWAYS_EAGER") and not uses_transport(app)
     if conf.task_always_eager or may_turn_eager:
         yield Difference("eager")

@@ -55,9 +55,12 @@ class _SpacingLimit(Limit):
     @property
     def declared(self) -> DeclaredLimit:
         """The same rate, in the shortest window that allows a whole number of starts."""
-        rate = sum(Fraction(getattr(self, name) or 0, span) for name, span in _PERIODS.items())
-        count = ceil(rate * _SHORTEST_WINDOW)
-        return DeclaredLimit(self.name, None, count, timedelta(seconds=float(count / rate)))
+        per_second = sum(
+            Fraction(getattr(self, name) or 0, seconds) for name, seconds in _PERIODS.items()
+        )
+        starts = ceil(per_second * _SHORTEST_WINDOW)
+        window = timedelta(seconds=float(starts / per_second))
+        return DeclaredLimit(self.name, None, starts, window)
 
 
 class _SettleHook(TaskDefinition):
@@ -101,9 +104,12 @@ def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
 def build_definition(
     task: Any, hook: TaskDefinition | None = None, name: str = ""
 ) -> TaskDefinition:
-    """Return the definition of a task's job. Raises InvalidHandler."""
+    """Return the definition of a task's job. Raises InvalidHandler.
 
-    # The decorator adds the steps in that class to the workers that run this job.
+    ``hook`` is the settle hook. ``name`` is the job's name, and defaults to the task's own.
+    """
+
+    # The decorator makes workers use CeleryStages, which may leave queues to celery worker.
     @with_worker_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)

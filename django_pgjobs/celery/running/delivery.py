@@ -57,7 +57,7 @@ class _ProcessState:
     consumer: Any = None
     time_limits: TimeLimits = field(default=lambda soft, hard: nullcontext())
 
-    def tracer_of(self, task: Any) -> Any:
+    def get_tracer(self, task: Any) -> Any:
         """Return the tracer of a task, which a worker builds only once."""
         if self.tracers is None:
             # This is run_jobs(). Leave out note_body_ended(), so that the next step of a chain is
@@ -123,20 +123,21 @@ class Delivery(TaskRun):
     def _on_reject(self, logger: Any, errors: Any, requeue: bool) -> None:
         self.is_requeued = requeue
 
-    def apply_async(self, target: Any, **pool: Any) -> None:
-        """Run the task now. The arguments are those that Celery passes to its pools."""
+    def apply_async(self, target: Any, **options: Any) -> None:
+        """Run the task now. ``options`` are the limits and callbacks for a Celery pool."""
         request = self.request
         conf = request.app.conf
         # Celery leaves the app's defaults to its pool.
-        soft = pool.get("soft_timeout") or conf.task_soft_time_limit
-        hard = pool.get("timeout") or conf.task_time_limit
-        tracer = process.tracer_of(request.task)
-        pool["accept_callback"](getpid(), monotonic())
+        soft = options.get("soft_timeout") or conf.task_soft_time_limit
+        hard = options.get("timeout") or conf.task_time_limit
+        tracer = process.get_tracer(request.task)
+        options["accept_callback"](getpid(), monotonic())
         try:
             with self.as_current(), process.time_limits(soft, hard):
                 result, self.error = internals.run_tracer(tracer, request)
         except Reject as error:
-            # Raised by a handler such as on_success().
+            # A callback such as on_success() has raised it. As in run_tracer(), a result is
+            # (has failed, the failure, seconds).
             result = (1, ExceptionInfo(internal=True), 0.0)
             self.error = error
         except Exception as error:
@@ -148,7 +149,7 @@ class Delivery(TaskRun):
         finally:
             internals.forget_request(request)
             close_caches()
-        pool["callback"](result)
+        options["callback"](result)
 
 
 def _reconnect(**kwargs: Any) -> None:

@@ -168,7 +168,10 @@ def _positive_int(value: Any) -> int | None:
 
 
 class _TimeLimits:
-    """Has the worker enforce a task's time limits, which works even if the task holds the GIL."""
+    """Enforces a task's time limits in a child process, even if the task holds the GIL.
+
+    ``limit_time`` passes the limits to the parent process, which sends SIGUSR1 at the soft limit.
+    """
 
     def __init__(self, limit_time: LimitTime) -> None:
         self._limit_time = limit_time

@@ -53,8 +53,6 @@ def settle_task(app: Any, context: JobContext) -> None:
     must_hide_arguments = is_erased or was_cancelled_by_erasure(
         connections[context.database], JobId(job.pk)
     )
-    # allows_custom_serializers lets it read a message that has one of the project's own
-    # serializers.
     outline = task_outline(job, allows_custom_serializers=True) if must_hide_arguments else None
     task_id = outline["id"] if outline else find_task_id(job.meta)
     if task_id is None:
@@ -128,9 +126,11 @@ def _report_death(delivery: Delivery, job: CompletedJob) -> None:
     request = delivery.request
     if job.error_class == class_path(JobTimeout()):
         limit = request.time_limits[0] or request.task.time_limit
+        # Celery's parameters are soft and timeout.
         request.on_timeout(False, limit or request.app.conf.task_time_limit)
         return
     try:
+        # Raise it, because ExceptionInfo() reads the exception that is being handled.
         raise WorkerLostError(job.error_message)
     except WorkerLostError as error:
         # Without return_ok, Celery logs an error, which would be a second event in Sentry.

@@ -1,14 +1,20 @@
 """Follow a claimed job while Celery's worker has its message, and decide the job's outcome.
 
-The attempt lasts until the task ends, even if Celery acknowledges the message earlier. Celery's
-pool announces that end through callbacks. A ``Handover`` wraps them, so that each also passes the
-job's outcome to our worker, by calling ``end``. pool.py creates one for each message.
+pool.py creates a ``Handover`` for each message. The attempt lasts until the task ends, even if
+Celery acknowledges the message earlier. Celery's pool announces that end by calling one of three
+callbacks. The handover wraps them, so that each also passes the job's outcome to our worker:
 
-An error is *final* if Celery has stored it as the task's final state. Then the job is dead. After
-any other error, the job is retried, or running/settling.py stores the task's failure later.
+- ``_on_return``: our code around the task (execution.py) has returned, with the outcome. This is
+  the ordinary case, whether the task has succeeded or raised an exception.
+- ``_on_error``: the pool itself reports an error, such as a child process that has died.
+- ``_on_timeout``: the task has reached a time limit.
+
+After an error, Celery's own callback normally stores the failure in the result backend. If Celery
+wouldn't deliver the task again, the error is then *final*, and the job is dead. After any other
+error, the job is retried, or running/settling.py stores the task's failure later.
 
 A task with a *custom strategy*, as in celery-batches, takes its messages in its own way, so the
-pool's callbacks may never be called.
+pool's callbacks may never be called. Then pool.py ends its job.
 """
 
 from __future__ import annotations
@@ -38,11 +44,14 @@ from .execution import RunReport
 
 @dataclass(slots=True, eq=False)
 class Handover:
-    """Turns the callbacks of Celery's pool into the job's outcome. Only the first one counts.
+    """Turns the callbacks of Celery's pool into the job's outcome.
 
     Attributes:
+        task: Celery's task.
         envelope: The message without its body.
-        request: Celery's Request, once there is one. A custom strategy may never announce it.
+        end: Passes the job's outcome to our worker. Only the first outcome counts.
+        request: Celery's object for the received message, once it has sent ``task_received``. A
+            custom strategy may never send that.
         started_at: When the task was given to Celery's pool.
         kill_requested_at: When the job turned out to be cancelled, or its lease lost.
         is_killed: We have told Celery's pool to kill the task for that reason.
@@ -70,7 +79,7 @@ class Handover:
         if isinstance(error, ProcessDied):
             # Celery gives us no stack, and doesn't say whether this was the child's first task. So
             # the job is never declared a poison pill.
-            ending = process_died(self.attempt, error, "", is_first=False)
+            ending = process_died(self.attempt, error, stack="", is_first=False)
             if not is_final and _got_stop_signal(error):
                 ending = uncounted_after_shutdown(self.attempt, ending)
             self.end(ending)
@@ -87,9 +96,10 @@ class Handover:
         }
 
     def kill(self, pool: Any, grace: float) -> None:
-        """Kill the task, once ``grace`` seconds have passed since the first call."""
-        self.kill_requested_at = self.kill_requested_at or monotonic()
-        pid = self.request and self.request.worker_pid
+        """Kill the task if ``grace`` seconds have passed since the first call. Never waits."""
+        if self.kill_requested_at is None:
+            self.kill_requested_at = monotonic()
+        pid = self.request.worker_pid if self.request else None
         if pid and monotonic() - self.kill_requested_at >= grace:
             self.is_killed = True
             # Threads can't be stopped.
@@ -99,12 +109,11 @@ class Handover:
     def _on_return(self, callback: Callable[[Any], None], returned: Any) -> None:
         """End the job after its task has returned, and pass the task's result on to Celery.
 
-        ``returned`` normally comes from our wrapper around the task. It has the job's
-        ``outcome``, and the ``result`` that Celery's callback expects, if the task produced one.
+        ``returned`` is normally the ``RunReport`` of execution.py.
         """
         if not isinstance(returned, RunReport):
             # The thread or greenlet has ended with an exception such as SystemExit.
-            self._on_interruption(ProcessDied("The task exited its thread.", exit_code=1))
+            self._end_interrupted(ProcessDied("The task exited its thread.", exit_code=1))
         elif returned.outcome is None:
             # The task was revoked and didn't start. The attempt must end even if Celery can't
             # store the revocation.
@@ -114,20 +123,20 @@ class Handover:
                 self.end(requeued(self.attempt))
         else:
             self.end(returned.outcome)
-            if returned.result is None:
+            if returned.tracer_result is None:
+                # There is nothing for Celery's callback, as when the task couldn't start.
                 internals.forget_request(self.request)
             else:
-                callback(returned.result)
+                callback(returned.tracer_result)
 
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
         """End the job after Celery's pool has passed an error, such as a child that has died."""
         error = internals.unwrap_exception(info)
-        task = self.task
         death = ProcessDied(str(error), exit_code=1)
         # We have killed the task, or Celery has stopped it in a cold shutdown. Neither is a
         # failure of the task, so skip Celery's callback.
         if self.is_killed or internals.is_cancelled(self.request):
-            self._on_interruption(death)
+            self._end_interrupted(death)
             return
         # Celery's callback stores the error as the task's state, unless it raises.
         is_stored = False
@@ -135,17 +144,25 @@ class Handover:
             callback(info)
             is_stored = True
         finally:
-            if isinstance(error, TimeLimitExceeded):
-                self._time_out(is_stored=is_stored)
-            elif isinstance(error, Terminated):
-                # By a cold shutdown. After revoke(terminate=True), the job has ended by now.
-                self.end(requeued(self.attempt))
-            elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
-                # The child has died or exited. That isn't final if the task has acks_late and
-                # reject_on_worker_lost, with which Celery would deliver it again.
-                self.fail(death, is_final=is_stored and not internals.requeues_if_child_dies(task))
-            else:
-                self.fail(error, is_final=is_stored)
+            self._end_after_error(error, death, is_stored=is_stored)
+
+    def _end_after_error(
+        self, error: BaseException, death: ProcessDied, *, is_stored: bool
+    ) -> None:
+        """Choose the outcome for an error of the pool. ``death`` is that error as our own type."""
+        if isinstance(error, TimeLimitExceeded):
+            self._end_timed_out(is_stored=is_stored)
+        elif isinstance(error, Terminated):
+            # A cold shutdown has terminated the task. If revoke(terminate=True) has instead, the
+            # job has ended by now, and this outcome is ignored.
+            self.end(requeued(self.attempt))
+        elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
+            # The child has died or exited. That isn't final if the task has acks_late and
+            # reject_on_worker_lost, with which Celery would deliver it again.
+            is_final = is_stored and not internals.requeues_if_child_dies(self.task)
+            self.fail(death, is_final=is_final)
+        else:
+            self.fail(error, is_final=is_stored)
 
     def _on_timeout(self, callback: Callable[..., None], soft: bool, timeout: float) -> None:
         """Pass a time limit on to Celery. Only a hard limit ends the job."""
@@ -155,20 +172,21 @@ class Handover:
             is_stored = True
         finally:
             if not soft:
-                self._time_out(is_stored=is_stored)
+                self._end_timed_out(is_stored=is_stored)
 
-    def _time_out(self, *, is_stored: bool) -> None:
+    def _end_timed_out(self, *, is_stored: bool) -> None:
         """End the attempt at its hard time limit. The error isn't final if the task runs again."""
         error = JobTimeout("The task has exceeded its hard time limit.")
         is_retried = JobTimeout in (self.definition.retry_on or ())
         self.fail(error, is_final=is_stored and not is_retried)
 
-    def _on_interruption(self, death: ProcessDied) -> None:
+    def _end_interrupted(self, death: ProcessDied) -> None:
         """End the attempt of a task that was killed or has exited, without storing its state.
 
         If the job doesn't run again, running/settling.py stores the task's final state.
         """
         if self.is_killed:
+            # We have killed it, because its job is cancelled or its lease is lost.
             self.end(requeued(self.attempt))
             self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
         elif internals.is_cancelled(self.request):

@@ -93,7 +93,9 @@ class CeleryPool:
         # the task. One thread does it, so that the whole process needs only one connection,
         # although it may have a thousand greenlets.
         self._start_query_thread = ThreadPoolExecutor(
-            1, "pgjobs-starter", start_keeping_connections
+            max_workers=1,
+            thread_name_prefix="pgjobs-starter",
+            initializer=start_keeping_connections,
         )
         self._original_apply_async = consumer.pool.apply_async
         consumer.pool.apply_async = self._apply_async
@@ -122,7 +124,7 @@ class CeleryPool:
             self._moved_at = monotonic()
         if any(attempt.job.queue_name not in self.receivers for attempt in attempts):
             # Celery no longer consumes one of their queues. Requeue the undelivered jobs only.
-            self.requeue(lambda handover: False)
+            self.requeue(is_dropped=lambda handover: False)
         self.wake()
 
     def begin_drain(self) -> list[Attempt]:
@@ -148,7 +150,7 @@ class CeleryPool:
     def force_stop(self, attempt: Attempt) -> None:
         """Kill a task at once."""
         if handover := self._delivered.get(_delivery_tag(attempt)):
-            handover.kill(self._consumer.pool, 0)
+            handover.kill(self._consumer.pool, grace=0)
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return an empty snapshot: Celery's pools don't tell what a task is doing."""
@@ -162,8 +164,11 @@ class CeleryPool:
     # Called by the transport and the bootstep.
 
     def requeue(self, is_dropped: Callable[[Handover], bool]) -> None:
-        """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
-        # Without an outcome, end() requeues the attempts.
+        """Requeue all jobs that haven't been delivered, and some that have.
+
+        ``is_dropped`` chooses the delivered ones: those that Celery will no longer run.
+        """
+        # Without an outcome, end_from_outside() requeues the attempts.
         end_from_outside(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
             handover.end(requeued(handover.attempt))
@@ -212,7 +217,7 @@ class CeleryPool:
         # If the strategy has passed the task to Celery's pool, the pool's callbacks end the job.
         if handover and handover.has_custom_strategy and handover.started_at is None:
             if rejection is None:
-                handover.end(Success(*handover.attempt.key, None))
+                handover.end(Success(*handover.attempt.key, result=None))
             else:
                 handover.fail(rejection, is_final=False)
         return tag.startswith(_TAG_PREFIX)
@@ -261,8 +266,8 @@ class CeleryPool:
         if handover.has_custom_strategy:
             self._note_collected(tag)
         elif handover.request is None:
+            # Celery hasn't sent task_received, on which _on_received() sets the request.
             refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
-            # It has no Request, because Celery never sent task_received to _on_received().
             handover.fail(refusal, is_final=False)
 
     def _rate_limit_delay(self, job: ClaimedJob, database: str) -> float:
@@ -278,7 +283,11 @@ class CeleryPool:
         return line.postponement(job, database, now=monotonic(), wait=wait, spacing=spacing)
 
     def _note_collected(self, tag: str) -> None:
-        """Let a strategy such as celery-batches collect messages, up to the prefetch count."""
+        """Free the slot of a message that a custom strategy keeps for later.
+
+        That lets celery-batches collect more messages than there are slots, up to Celery's
+        prefetch count.
+        """
         with self._lock:
             handover = self._delivered.get(tag)
             prefetch_count = self._consumer.qos.value or MAX_IN_FLIGHT
