@@ -63,6 +63,7 @@ class EmailBackend(BaseEmailBackend):
         super().__init__(**(options if "alias" in options else {}))
         self.fail_silently = fail_silently
         self._using = using
+        # The arguments for the real backend. If there are any, this connection doesn't queue.
         self._options = {
             name: value
             for name, value in options.items()

@@ -167,7 +167,10 @@ send_bulk_email: Final = _email_job(
 
 
 def _share_connection(context: JobContext, session: Session, recipients: int) -> None:
-    """Reuse an idle SMTP connection, without exceeding a concurrency limit across workers."""
+    """Reuse an idle SMTP connection, without exceeding a concurrency limit across workers.
+
+    ``recipients`` is how many the email has.
+    """
     # Both kinds of mail use the same connections, so the limits of both count.
     limit_names = [limit.name for limit in read_limits("limits", "bulk_limits")]
     is_shared = shares_concurrency(context, limit_names)
@@ -277,7 +280,10 @@ def _is_unanswered(message: Any, error: Exception) -> bool:
 
 
 def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
-    """Raise what a failed send calls for: a retry, or a rejection that ends the job."""
+    """Raise what a failed send calls for: a retry, or a rejection that ends the job.
+
+    ``may_be_sent`` means that the send is unanswered, so a retry may deliver another copy.
+    """
     text = f"{type(error).__name__}: {error}"
     if may_be_sent:
         text = f"The email may have arrived, but the provider didn't confirm it. {text}"

@@ -53,7 +53,12 @@ def may_need_priority() -> bool:
 def choose_options(
     message: Any, *, is_one_of_many: bool, outranks_bulk: bool = False
 ) -> tuple[bool, dict[str, Any]]:
-    """Return whether a message is bulk mail, and the arguments for its job's ``using``."""
+    """Return whether a message is bulk mail, and the arguments for its job's ``using``.
+
+    Args:
+        is_one_of_many: It is sent in one call with so many others that it may be bulk mail.
+        outranks_bulk: Raise its priority by one, unless it is bulk mail itself.
+    """
     conf = get_settings()
     message_options = _merge(_block_options.get({}), getattr(message, "pgjobs_options", {}))
     is_bulk = message_options.pop("bulk", is_one_of_many and conf.detect_bulk_email)

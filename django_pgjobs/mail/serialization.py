@@ -1,14 +1,19 @@
 """Store an email as text, without pickle.
 
-SMTP backends send the result of ``message()``, which a subclass may override, and API backends
-read the attributes. So both are stored. An attribute refers to the MIME data where that has its
-content, so that an attachment takes up room only once.
+The queue's email backend calls ``serialize``. The delivery job turns the text into a
+``StoredMessage``, and passes that to the real backend.
+
+SMTP backends send the *rendering*: the MIME data that ``message()`` returns. API backends read the
+attributes, such as ``subject`` and ``attachments``. So both are stored. An attribute refers to the
+MIME data where that has its content, so that an attachment takes up room only once.
 
 An attribute that isn't plain data, such as a request, is *dropped*: only its name is stored. If
 the backend then reads it, ``StoredMessage`` decides whether the email can still go out. A message
 is *custom* if its class overrides ``message()``, for example to sign or encrypt it.
 
-The stored text is base64 of the compressed data: one line of JSON, and then the MIME data.
+The stored text is base64 of the compressed data: one line of JSON, and then the MIME data. In the
+JSON, a value is a scalar, or a list that starts with its kind: ``["tuple", "a", 1]`` is
+``("a", 1)``, and ``["slice", 10, 20]`` is the bytes ``mime[10:20]``.
 """
 
 from __future__ import annotations
@@ -85,6 +90,8 @@ _ANYMAIL_ATTRIBUTES: Final = (
     "merge_metadata",
 )
 _NOT_STORED: Final = ("connection", "anymail_status", "pgjobs_options")
+
+#: The types that are stored as text, by name, and the functions that restore them.
 _PARSERS: Final[dict[str, Any]] = {
     "datetime": datetime.fromisoformat,
     "date": date.fromisoformat,
@@ -96,9 +103,16 @@ _PARSERS: Final[dict[str, Any]] = {
 #: Shorter text isn't worth a search in the MIME data.
 _LONG_TEXT: Final = 10_000
 
+#: How much content ``check_size`` compresses at once.
+_PIECE_SIZE: Final = 2**20
+
 
 class DroppedAttribute(InvalidPayload, AttributeError):
     """A backend read an attribute that couldn't be stored. No retry will have it either."""
+
+
+class _Missing:
+    """Stands for the value of an attribute that a message doesn't have."""
 
 
 class _LegacyMIME(MIMEBase):
@@ -119,19 +133,14 @@ class StoredMessage(EmailMultiAlternatives):
 
     def __init__(self, content: str) -> None:
         super().__init__()
-        head, _, self._mime = zlib.decompress(b64decode(content)).partition(b"\n")
-        stored = json.loads(head)
+        json_line, _, self._mime = zlib.decompress(b64decode(content)).partition(b"\n")
+        stored = json.loads(json_line)
         self._recipients = _decode(stored["recipients"], self._mime)
         fields = {name: _decode(value, self._mime) for name, value in stored["attributes"].items()}
         fields["alternatives"] = [
             EmailAlternative(*pair) for pair in fields.get("alternatives", ())
         ]
-        fields["attachments"] = [
-            EmailAttachment(*attachment)
-            if isinstance(attachment, tuple) and len(attachment) == 3  # noqa: PLR2004
-            else attachment
-            for attachment in fields["attachments"]
-        ]
+        fields["attachments"] = [_restore_attachment(part) for part in fields["attachments"]]
         # The names of the dropped attributes, and whether the sender's class overrides message().
         # Mail from an older release has neither of these.
         self._dropped = stored.get("dropped", ())
@@ -149,21 +158,25 @@ class StoredMessage(EmailMultiAlternatives):
         # Once Anymail has the provider's answer, a missing attribute can't change the email.
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
         if not is_answered and name not in self._missed_attributes:
-            # The settings say which attributes mail must not go out without. For those, an
-            # AttributeError would let the backend use a default, and send a different message.
-            if is_required(name):
-                raise InvalidPayload(
-                    f"The backend needs the email's {name}, which isn't plain data. Use plain "
-                    "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
-                )
-            self._missed_attributes[name] = set(self.addresses())
-            logger.warning(
-                "The email backend looked for the attribute %r, which wasn't queued because it "
-                "isn't plain data. If mail must not go out without it, add it to "
-                "PGJOBS['EMAIL_REQUIRED_ATTRIBUTES'].",
-                name,
-            )
+            self._note_missed(name)
         raise DroppedAttribute(f"The email's {name!r} wasn't queued, because it isn't plain data.")
+
+    def _note_missed(self, name: str) -> None:
+        """Warn that the backend has looked for a dropped attribute, or raise if it is required."""
+        # The settings say which attributes mail must not go out without. For those, an
+        # AttributeError would let the backend use a default, and send a different message.
+        if is_required(name):
+            raise InvalidPayload(
+                f"The backend needs the email's {name}, which isn't plain data. Use plain "
+                "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
+            )
+        self._missed_attributes[name] = set(self.addresses())
+        logger.warning(
+            "The email backend looked for the attribute %r, which wasn't queued because it "
+            "isn't plain data. If mail must not go out without it, add it to "
+            "PGJOBS['EMAIL_REQUIRED_ATTRIBUTES'].",
+            name,
+        )
 
     def check_count(self, sent: int | None) -> None:
         """Raise InvalidPayload if a dropped attribute may be why the backend sent nothing."""
@@ -208,42 +221,53 @@ class StoredMessage(EmailMultiAlternatives):
         return super().recipients() if is_redirected else list(self._recipients)
 
     def message(self, **options: Any) -> Any:
-        """Return the MIME message, which has the same Message-ID in every attempt."""
+        """Return the MIME message, which has the same Message-ID in every attempt.
+
+        Ordinarily that is the rendering that was queued. If the backend has changed an attribute,
+        Django has to render the message again. But that would lose what a custom ``message()``
+        did, such as encryption, so the two renderings are combined.
+
+        Raises:
+            InvalidPayload: They can't be combined safely.
+        """
         as_queued = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
         if not self._has_changed(*_RENDERED_ATTRIBUTES):
             return as_queued
-        # The backend has changed an attribute. Render again, and find out whether only headers
-        # have changed, or the content too.
         rendered_again = super().message(**options)
         has_new_content = self._has_changed(*_CONTENT_ATTRIBUTES)
-        # A subclass may have rendered another subject to hide the real one. A backend that edits
-        # the subject would then reveal it.
-        rendered_subject = _parse(self._mime, is_legacy=False).get("Subject", "").split()
-        reveals_subject = (
-            self._has_changed("subject")
-            and rendered_subject != str(self._original["subject"]).split()
-        )
+        reveals_subject = self._would_reveal_subject()
         # _is_custom is None for mail from an older release, which didn't record that.
         may_be_custom = self._is_custom is not False
-        # If only headers have changed, copy them into the queued rendering. The new rendering
-        # would lose what a subclass's message() did, such as encryption.
         if may_be_custom and not has_new_content and not reveals_subject:
+            # Only headers have changed. Keep the queued rendering, and give it the new ones.
             for name in self.changed_headers():
                 del as_queued[name]
                 if name in rendered_again:
                     as_queued[name] = rendered_again[name]
             return as_queued
-        # Use the new rendering. For a custom message, that is safe only if its subclass added
-        # nothing but headers, which are then carried over.
         if self._is_custom:
-            if reveals_subject or not self._has_plain_content(**options):
+            # The new rendering is safe only if the subclass added nothing but headers, which are
+            # then carried over.
+            if reveals_subject or not self._has_django_content(**options):
                 raise InvalidPayload("The backend changed content that a subclass had rendered.")
             _copy_headers(as_queued, rendered_again, besides=self.changed_headers())
-        elif as_queued["Message-ID"]:
+            return rendered_again
+        # For an ordinary message, use the new rendering with the queued Message-ID.
+        if as_queued["Message-ID"]:
             rendered_again.replace_header("Message-ID", as_queued["Message-ID"].strip())
         return rendered_again
 
-    def _has_plain_content(self, **options: Any) -> bool:
+    def _would_reveal_subject(self) -> bool:
+        """Return whether the backend has edited a subject that the queued rendering hides.
+
+        A subclass that encrypts may render a placeholder instead of the real subject.
+        """
+        rendered_words = _parse(self._mime, is_legacy=False).get("Subject", "").split()
+        if not self._has_changed("subject"):
+            return False
+        return bool(rendered_words != str(self._original["subject"]).split())
+
+    def _has_django_content(self, **options: Any) -> bool:
         """Return whether the sender's subclass left the content as Django renders it."""
         original = EmailMultiAlternatives()
         vars(original).update(vars(self) | self._original)
@@ -253,33 +277,62 @@ class StoredMessage(EmailMultiAlternatives):
         )
 
 
+def _restore_attachment(part: Any) -> Any:
+    """Turn ``(filename, content, mimetype)`` into an ``EmailAttachment``. Keep a MIME part."""
+    if isinstance(part, tuple) and len(part) == len(EmailAttachment._fields):
+        return EmailAttachment(*part)
+    return part
+
+
 def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:
-    """Return the text for a ``StoredMessage``. It must have the ``needed`` attributes."""
+    """Return the text for a ``StoredMessage``.
+
+    Args:
+        mime: The message's rendering.
+        needed: The attributes that must not be dropped, besides Django's and Anymail's.
+
+    Raises:
+        InvalidPayload: An attribute that must not be dropped isn't plain data.
+    """
+    attributes, dropped = _encode_attributes(message, mime, needed)
+    stored = {
+        "attributes": attributes,
+        "recipients": _encode(message.recipients(), mime),
+        "dropped": dropped,
+        "is_custom": getattr(message.message, "__func__", None) is not EmailMessage.message,
+    }
+    data = json.dumps(stored).encode() + b"\n" + mime
+    return b64encode(zlib.compress(data, level=1)).decode()
+
+
+def _encode_attributes(
+    message: EmailMessage, mime: bytes, needed: tuple[str, ...]
+) -> tuple[dict[str, Any], list[str]]:
+    """Return the encoded attributes by name, and the names of those that were dropped."""
     required = (*_RENDERED_ATTRIBUTES, *_ANYMAIL_ATTRIBUTES, *needed)
     attributes = {}
     dropped = []
-    class_attributes = [
+    subclass_attributes = [
         name for name in dir(type(message)) if not hasattr(EmailMultiAlternatives, name)
     ]
-    for name in dict.fromkeys([*required, "encoding", *vars(message), *class_attributes]):
-        # Only required properties are evaluated. A value that is a class, such as Anymail's UNSET
-        # or the default here, counts as missing.
+    for name in dict.fromkeys([*required, "encoding", *vars(message), *subclass_attributes]):
+        # Evaluate a property only if it is required. getattr_static() doesn't call it.
         read = getattr if name in required else getattr_static
-        value = read(message, name, type)
-        if name.startswith("_") or name in _NOT_STORED or isinstance(value, type):
+        value = read(message, name, _Missing)
+        if name.startswith("_") or name in _NOT_STORED:
+            continue
+        # Any class counts as no value: our default here, and also Anymail's UNSET.
+        if isinstance(value, type):
             continue
         try:
-            attributes[name] = _encode(_aware(value) if name == "send_at" else value, mime)
+            attributes[name] = _encode(_make_aware(value) if name == "send_at" else value, mime)
         except (TypeError, RecursionError) as error:
             if name in required:
                 problem = f"The email's {name} can't be queued: {error}. Use plain data."
                 raise InvalidPayload(problem, argument=name) from None
             # Most of these belong to a subclass, such as a request, and no backend reads them.
             dropped.append(name)
-    head = {"attributes": attributes, "recipients": _encode(message.recipients(), mime)}
-    is_custom = getattr(message.message, "__func__", None) is not EmailMessage.message
-    text = json.dumps(head | {"dropped": dropped, "is_custom": is_custom})
-    return b64encode(zlib.compress(text.encode() + b"\n" + mime, level=1)).decode()
+    return attributes, dropped
 
 
 def check_size(message: Any, limit: int) -> None:
@@ -287,25 +340,29 @@ def check_size(message: Any, limit: int) -> None:
 
     Call this before rendering, which takes several times the content's size in memory.
     """
-    parts = [message.body, *(part[0] for part in getattr(message, "alternatives", ()))]
-    parts += [part[1] for part in message.attachments if isinstance(part, tuple | list)]
-    parts = [part for part in parts if isinstance(part, str | bytes)]
-    if sum(map(len, parts)) > limit:
-        compressor = zlib.compressobj(level=1)
-        size = 0
-        for part in parts:
-            for start in range(0, len(part), 2**20):
-                piece = force_bytes(part[start : start + 2**20], errors="replace")
-                size += len(compressor.compress(piece))
-                if size > limit:
-                    raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
+    # An alternative is (content, mimetype), and an attachment is (filename, content, mimetype).
+    contents = [message.body, *(part[0] for part in getattr(message, "alternatives", ()))]
+    contents += [part[1] for part in message.attachments if isinstance(part, tuple | list)]
+    contents = [content for content in contents if isinstance(content, str | bytes)]
+    if sum(map(len, contents)) <= limit:
+        return
+    compressor = zlib.compressobj(level=1)
+    size = 0
+    for content in contents:
+        for start in range(0, len(content), _PIECE_SIZE):
+            piece = force_bytes(content[start : start + _PIECE_SIZE], errors="replace")
+            size += len(compressor.compress(piece))
+            if size > limit:
+                raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
 
 
-def _aware(when: Any) -> Any:
+def _make_aware(when: Any) -> Any:
     """Apply the sender's time zone, where Anymail would apply the worker's."""
     if isinstance(when, date) and not isinstance(when, datetime):
         when = datetime.combine(when, time.min)
-    return timezone.make_aware(when) if isinstance(when, datetime) and not when.tzinfo else when
+    if isinstance(when, datetime) and not when.tzinfo:
+        return timezone.make_aware(when)
+    return when
 
 
 def _encode(value: Any, mime: bytes) -> Any:
@@ -345,8 +402,10 @@ def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
     """Encode bytes as a reference to the MIME data if that contains them, or else as base64."""
     if (start := mime.find(data)) >= 0:
         return ["slice", start, start + len(data)]
-    if (start := mime.find(encoded := encodebytes(data))) >= 0:
-        return ["bytes", ["slice", start, start + len(encoded)]]
+    # The MIME data may have them in base64, as it does for most attachments.
+    as_base64 = encodebytes(data)
+    if (start := mime.find(as_base64)) >= 0:
+        return ["bytes", ["slice", start, start + len(as_base64)]]
     # The data may be a MIME part, whose headers can be rendered differently each time. Store its
     # headers, and refer to the MIME data for its body.
     head, blank, body = data.partition(b"\n\n")
@@ -373,7 +432,10 @@ def _decode(value: Any, mime: bytes) -> Any:
 
 
 def _parse(data: bytes, *, is_legacy: bool, policy: Any = email.policy.default) -> Any:
-    """Parse MIME data so that its headers aren't folded again, which could break a signature."""
+    """Parse MIME data so that its headers aren't folded again, which could break a signature.
+
+    With ``is_legacy``, return a message of Python's older email API, which Django 5.2 uses.
+    """
     if is_legacy:
         policy = email.policy.compat32.clone(max_line_length=None)
         return email.message_from_bytes(data, _LegacyMIME, policy=policy)
@@ -405,10 +467,11 @@ def _describe_content(message: Message) -> list[Any]:
     """Describe each part, without what differs between two renderings of the same content."""
     parts = []
     for part in message.walk():
-        kind = [pair for pair in part.get_params([]) if pair[0] != "boundary"]
+        content_type = [(key, value) for key, value in part.get_params([]) if key != "boundary"]
+        # Compare the headers of the parts only, not those of the whole message.
         headers = [] if part is message else part.items()
-        headers = [pair for pair in headers if pair[0].lower() != "content-type"]
+        headers = [(name, value) for name, value in headers if name.lower() != "content-type"]
         data = part.get_payload(decode=True)
         lines = data.splitlines() if isinstance(data, bytes) else None
-        parts.append((kind, headers, lines))
+        parts.append((content_type, headers, lines))
     return parts

@@ -20,7 +20,10 @@ class MailStages(IntegrationStages):
     """
 
     def check(self, claim: PendingClaim) -> None:
-        """Raise the priority of pending emails. Their sender didn't know ``--concurrency``."""
+        """When bulk mail is claimed, raise the priority of the ordinary emails that are pending.
+
+        Their sender couldn't do that, because it doesn't know the worker's ``--concurrency``.
+        """
         has_limits = (get_settings().email_options or {}).get("limits")
         if not (claim.has_one_thread and has_limits):
             return
