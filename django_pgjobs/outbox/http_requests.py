@@ -95,6 +95,11 @@ class Request:
                 raise TimeoutError
             self._socket = connected
 
+    def detach(self) -> None:
+        """Forget the socket, so that ``end`` leaves it open."""
+        with self._lock:
+            self._socket = None
+
     def _run(self, url: str, body: bytes, headers: Mapping[str, str]) -> None:
         """Send the request and store its outcome. This runs in the request's own thread."""
         _request.set(self)
@@ -177,7 +182,7 @@ class _Pool(HTTPConnectionPool):
 
     def _put_conn(self, conn: Any) -> None:
         # Another request may take the connection now, so this one must not shut it down.
-        _request.get().attach(None)
+        _request.get().detach()
         super()._put_conn(conn)
 
 
@@ -204,10 +209,14 @@ def _probe_hooks() -> bool:
     for url in ("http://probe..invalid", "https://probe..invalid"):
         connection: Any = pools.connection_from_url(url)._new_conn()
         connection._new_conn = refuse
-        with suppress(EventRefused):
-            if isinstance(connection, _PublicConnection):
-                connection.connect()
+        if not isinstance(connection, _PublicConnection):
             return False
+        try:
+            connection.connect()
+        except EventRefused:
+            # As it should, connect() has called _new_conn(), where the address is checked.
+            continue
+        return False
     return hasattr(HTTPConnectionPool, "_put_conn")
 
 

@@ -34,8 +34,9 @@ _CHUNK_SIZE: Final = 100
 
 _STAGES: Final = "django_pgjobs.outbox.stages.WebhookStages"
 
-#: A key in the meta of an event's job. Without it, an earlier release has published the event, and
-#: may already have sent it under the job's id.
+#: A key in the meta of an event's job: the event is sent with the job's uid as its deduplication
+#: id. An event without it is from an earlier release, and may already have been sent with the
+#: job's id, so it keeps that.
 HAS_UID: Final = "has_uid"
 
 
@@ -118,7 +119,7 @@ async def _asend(name: str, jobs: Sequence[ChunkedJob]) -> None:
 
 @contextmanager
 def _failing_only(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
-    """Keep one target's exception from failing the events of the chunk's other targets."""
+    """If the block raises, fail only these jobs, and not those for the chunk's other targets."""
     try:
         yield
     except Exception as error:

@@ -82,6 +82,7 @@ class Kafka(AsyncTarget):
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, and wait until all in-sync replicas have them."""
         producer = await self._producers.get()
+        # The ids of the events that have joined a batch of the producer, and aren't confirmed.
         unacknowledged: set[str] = set()
         send = partial(self._send, producer, unacknowledged)
         errors = await send_concurrently(send, events, self._seconds)

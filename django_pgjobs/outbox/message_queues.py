@@ -108,7 +108,9 @@ class _Client:
         self._exchange = exchange
         self._seconds = seconds
         self._producer: Producer | None = None
+        # The names of the queues and exchanges that are known to exist.
         self._existing: set[str] = set()
+        # The messages that the broker has returned, because it couldn't route them.
         self._returned: list[object] = []
 
     def __del__(self) -> None:
