@@ -1,4 +1,9 @@
-"""The jobs behind tasks: their definitions and handlers, and Django's task signals."""
+"""The jobs behind Django's tasks: their definitions and handlers, and Django's task signals.
+
+Each task gets a job definition from ``define_job``. Its handler is ``run`` or ``arun``, which
+calls the task's function. The ``send_*`` functions receive our own signals about that job, and
+send Django's ``task_started`` and ``task_finished``.
+"""
 
 from __future__ import annotations
 
@@ -94,23 +99,23 @@ def run(
     context: JobContext, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
 ) -> Any:
     """The handler of every sync task."""
-    result = _result_of(context)
+    result = _get_task_result(context)
     value = result.task.func(*_context_arguments(context, result), *args, **(kwargs or {}))
-    return _keep(context, value)
+    return _record_return_value(context, value)
 
 
 async def arun(
     context: JobContext, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
 ) -> Any:
     """The handler of every async task."""
-    result = _results.get(context) or await sync_to_async(_result_of)(context)
+    result = _results.get(context) or await sync_to_async(_get_task_result)(context)
     value = await result.task.func(*_context_arguments(context, result), *args, **(kwargs or {}))
-    return _keep(context, value)
+    return _record_return_value(context, value)
 
 
 def send_started(*, sender: DjangoTaskDefinition, context: JobContext, **named: Any) -> None:
     """Send ``task_started`` at the start of an attempt."""
-    result = _result_of(context)
+    result = _get_task_result(context)
     _send("task_started", result)
     if settings.DEBUG and (error := sender.find_call_error(result.args, result.kwargs)):
         logger.warning("%s id=%s", with_restart_advice(str(error)), context.id)
@@ -132,7 +137,7 @@ def send_finished(
         return
     if outcome is Outcome.CANCELLED and error is None:
         error = Cancel("The task was cancelled while running.")
-    result = _result_of(context)
+    result = _get_task_result(context)
     if result.last_attempted_at is not None:
         # Use the database server's clock, like the other timestamps.
         _update_result(result, finished_at=result.last_attempted_at + timedelta(seconds=duration))
@@ -164,7 +169,7 @@ def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
             close_old_connections()
 
 
-def _result_of(context: JobContext) -> TaskResult[..., Any]:
+def _get_task_result(context: JobContext) -> TaskResult[..., Any]:
     if context not in _results:
         _results[context] = running_result(context)
     return _results[context]
@@ -178,8 +183,8 @@ def _context_arguments(
     return [PgJobsTaskContext(task_result=result, job=context)] if takes_context else []
 
 
-def _keep(context: JobContext, value: Any) -> Any:
-    """Convert a task's return value to the form in which it is stored.
+def _record_return_value(context: JobContext, value: Any) -> Any:
+    """Return a task's return value in its stored form, and set it on the ``TaskResult``.
 
     Raises:
         TypeError, InvalidPayload: The value can't be stored, which fails the task.
@@ -192,7 +197,7 @@ def _keep(context: JobContext, value: Any) -> Any:
         # The work is done, so a return value that can't be stored must not cause a retry.
         mark_final_error(context, error)
         raise
-    _update_result(_result_of(context), _return_value=value)
+    _update_result(_get_task_result(context), _return_value=value)
     return value
 
 

@@ -45,7 +45,8 @@ _STATUSES: Final = {
 #: The outcomes of attempts that aren't counted.
 _REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 
-#: The last attempt has the job's status as its outcome while it runs and after it succeeds.
+#: The outcomes of attempts that haven't failed. In a job's history, a running or successful
+#: attempt has the job's status as its outcome.
 _NO_FAILURE: Final = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 
 
