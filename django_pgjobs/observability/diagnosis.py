@@ -191,7 +191,11 @@ def _explain(
     *,
     for_display: bool,
 ) -> list[str]:
-    """Return the reasons for one job: its status, its unmet conditions, or else its turn."""
+    """Return the reasons for one job.
+
+    For a finished or running job, they describe its status. For any other, they are those of its
+    unmet conditions. If it meets all, they are the facts of the last one: it is next in line.
+    """
     if isinstance(job, CompletedJob):
         message = display_message(job.error_message) if for_display else job.error_message
         return [_explain_finished(job, message if snapshot.shows_errors else None)]
@@ -213,11 +217,11 @@ def _check_conditions(
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
         return [], find_failed_parent(job)
     time_reasons = [*explain_expiry(snapshot, job)]
-    hold_reasons, next_id = _find_blocker(snapshot, job)
+    hold_reasons, next_id = _explain_gate(snapshot, job)
     # A suspended workflow waits in a step, such as a sleep or a wait for a message.
     if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
         hold = explain_wait(job, wait, snapshot.now)
-        time_reasons += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
+        time_reasons += [hold.reason, *_explain_lack_of_maintenance(snapshot, hold)]
         next_id = hold.job_id
     elif not time_reasons:
         time_reasons += _explain_waiting(snapshot, job)
@@ -286,7 +290,7 @@ def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Conditi
     return Condition(need, is_met=is_free and not ahead, reasons=reasons)
 
 
-def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | None]:
+def _explain_gate(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | None]:
     """Return why a job is blocked at a gate, and the id of the job that it waits for, if any."""
     if not job.held_by:
         return [], None
@@ -295,10 +299,10 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
     if snapshot.ahead:
         hold = add_line_position(hold, job)
     reasons = [hold.as_text(is_short=snapshot.is_limited), *explain_jobs_ahead(snapshot, job)]
-    return [*reasons, *_find_lack_of_maintenance(snapshot, hold)], hold.job_id
+    return [*reasons, *_explain_lack_of_maintenance(snapshot, hold)], hold.job_id
 
 
-def _find_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
+def _explain_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
     """Return a reason if the job's wait is over, but no maintenance process is there to end it."""
     return [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
 
@@ -366,10 +370,10 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             "It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d"
         )
     values = {"job": job.pk, "time": rounded_duration(due_in)}
-    yield f"{_cause_of_delay(snapshot, job)} {advice % values}"
+    yield f"{_explain_delay(snapshot, job)} {advice % values}"
 
 
-def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
+def _explain_delay(snapshot: Snapshot, job: ActiveJob) -> str:
     """Say why a job is due later: it was scheduled so, or how its last attempt ended."""
     last = snapshot.last_attempt
     if job.status == JobStatus.SCHEDULED or last is None:

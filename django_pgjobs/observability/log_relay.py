@@ -1,4 +1,8 @@
-"""Write a loop's log lines in another thread, so that a full log pipe doesn't stop the loop."""
+"""Write a loop's log lines in another thread, so that a full log pipe doesn't stop the loop.
+
+Inside ``relayed_logging()``, a log filter takes each of the thread's records and queues it for a
+writer thread. The loop still waits for each line to be written, but only briefly.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ _LOGGERS: Final = ("django_pgjobs", "django_pgjobs.alerts", "django_pgjobs.maint
 
 #: Seconds that a thread waits for its line to be written. After a timeout, it doesn't wait again
 #: until the log has caught up.
-_PATIENCE: Final = 1.0
+_WRITE_TIMEOUT: Final = 1.0
 
 #: Further lines are dropped while this many are waiting.
 _MOST_WAITING: Final = 1_000
@@ -30,29 +34,33 @@ class _Relay:
         self._lines: SimpleQueue[tuple[logging.LogRecord, Context, threading.Event] | None] = (
             SimpleQueue()
         )
-        self._is_written = threading.Event()
-        self._is_written.set()
+        # Each record has an event that is set once it is written. This is the latest record's.
+        self._latest_written = threading.Event()
+        self._latest_written.set()
         self._dropped = 0
 
     def put(self, record: logging.LogRecord) -> None:
+        """Queue a record, or drop it if too many wait. Wait for it unless the writer is behind."""
         if self._lines.qsize() >= _MOST_WAITING:
             self._dropped += 1
             return
         if dropped := self._dropped:
             self._dropped = 0
             message = "The log was blocked, so some lines were dropped: lines=%s"
+            # This calls put() again, through the filter, so the warning precedes the record.
             logging.getLogger(record.name).warning(message, dropped)
-        has_caught_up = self._is_written.is_set()
-        self._is_written = threading.Event()
-        self._lines.put((record, copy_context(), self._is_written))
+        has_caught_up = self._latest_written.is_set()
+        self._latest_written = threading.Event()
+        self._lines.put((record, copy_context(), self._latest_written))
         if has_caught_up:
-            self._is_written.wait(_PATIENCE)
+            self._latest_written.wait(_WRITE_TIMEOUT)
 
     def close(self) -> None:
         self._lines.put(None)
-        self._is_written.wait(_PATIENCE)
+        self._latest_written.wait(_WRITE_TIMEOUT)
 
     def write(self) -> None:
+        """Write records until ``close`` queues None. This runs in the writer thread."""
         for record, context, is_written in iter(self._lines.get, None):
             # There is nowhere to report an error of a log handler.
             with suppress(Exception):
@@ -62,18 +70,18 @@ class _Relay:
         connections.close_all()
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     relay: _Relay | None = None
 
 
-_thread: Final = _Thread()
+_this_thread: Final = _ThreadState()
 
 
 def _divert(record: logging.LogRecord) -> bool:
     """A log filter that hands the record to this thread's relay, if it has one."""
-    if _thread.relay is None:
+    if _this_thread.relay is None:
         return True
-    _thread.relay.put(record)
+    _this_thread.relay.put(record)
     return False
 
 
@@ -87,9 +95,9 @@ def relayed_logging() -> Iterator[None]:
             filters.insert(0, _divert)
     relay = _Relay()
     threading.Thread(target=relay.write, name="pgjobs-log", daemon=True).start()
-    _thread.relay = relay
+    _this_thread.relay = relay
     try:
         yield
     finally:
-        _thread.relay = None
+        _this_thread.relay = None
         relay.close()

@@ -148,10 +148,10 @@ def _estimate_slots(
     # If the count hit its bound, the real backlog could be any size, so allow the least time.
     planned = _PLANNED_FRACTION * target - age if is_backlog_known else 0.0
     time_left = max(planned, _MIN_FRACTION * target)
-    steady = per_second * seconds * _HEADROOM
-    backlog = queue.pending * seconds / time_left
+    steady_slots = per_second * seconds * _HEADROOM
+    backlog_slots = queue.pending * seconds / time_left
     # Never scale below the running jobs, which would be interrupted.
-    return max(ceil(steady + backlog), queue.running)
+    return max(ceil(steady_slots + backlog_slots), queue.running)
 
 
 def _arrivals_per_second(histories: Iterable[QueueHistory]) -> dict[str, float]:

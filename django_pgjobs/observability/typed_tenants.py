@@ -1,10 +1,9 @@
-"""Read a tenant that a person has typed: its id, its UUID, its name or its string key.
-
-Any text has a hash, so a string counts only if a tenant is known by it. Otherwise a typo would
-select no job and report success. ``text:acme`` is accepted without that check.
+"""Read a tenant that a person has typed: its id, its UUID, its name or its key.
 
 A tenant's *key* is the string by which the project identifies it, and its id is then a hash of
-that string. A tenant is *known* if the project's model has it, or if it has jobs or settings.
+that string. Any text has a hash, so text counts as a key only if that tenant is *known*: the
+project's model has it, or it has jobs or settings. Otherwise a typo would select no job and report
+success. ``text:acme`` is accepted without that check.
 """
 
 from __future__ import annotations
@@ -33,14 +32,17 @@ TEXT_PREFIX: Final = "text:"
 
 
 def read_tenant(text: str, among: Collection[int] | None = None) -> int:
-    """Return a tenant's id, or raise ParseError. ``among`` limits the names and the strings."""
+    """Return a tenant's id, or raise ParseError.
+
+    If ``among`` is given, only the tenants with those ids are found by name, or count as known.
+    """
     try:
         tenant = parse_id_or_name(text, among)
     except AmbiguousName:
         raise
     except ParseError as error:
         return _read_key(text, among, error)
-    if _is_string_instead(text, tenant, among):
+    if _is_key_rather_than_id(text, tenant, among):
         problem = gettext_noop(
             "%(value)s is read as an id, but only a tenant with that string is known. Write "
             "text:%(key)s for the string, or #%(id)s for the id."
@@ -68,6 +70,7 @@ def _read_key(text: str, among: Collection[int] | None, error: ParseError) -> in
     if has_prefix or _is_known(tenant, among):
         return tenant
     if not any(map(str.isalpha, text)):
+        # It was probably meant as a number, so don't suggest a key.
         raise error
     problem = gettext_noop(
         "%(cause)s No tenant with that key was found. To use the key anyway, put text: before it."
@@ -75,7 +78,7 @@ def _read_key(text: str, among: Collection[int] | None, error: ParseError) -> in
     raise ParseError(problem, cause=error) from None
 
 
-def _is_string_instead(text: str, number: int, among: Collection[int] | None) -> bool:
+def _is_key_rather_than_id(text: str, number: int, among: Collection[int] | None) -> bool:
     """Return whether digits are the key of a known tenant, and the id of none."""
     if not text.isdecimal() or number == 0:
         return False

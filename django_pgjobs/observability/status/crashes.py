@@ -48,10 +48,14 @@ def read_repeated_crashes(
     recent = {loss.fingerprint for loss in losses if loss.last_age < _CRASHED_WITHIN}
     if not recent and not unresponsive:
         return []
+    # These are failed attempts, so there is no count of dead jobs that could end a mute.
+    muted_names = {
+        loss.job_name for loss in losses if is_muted(loss.fingerprint, dead=0, muted=muted)
+    }
     workers = list_crashed_workers(
         connection,
         fingerprints=recent,
-        muted_names={loss.job_name for loss in losses if is_muted(loss.fingerprint, 0, muted)},
+        muted_names=muted_names,
         since=now - _CRASHED_WITHIN,
         unresponsive_after=settings.unresponsive_after,
         most=COUNT_AT_MOST,
@@ -111,7 +115,8 @@ def _explain(workers: Sequence[CrashedWorker]) -> tuple[str, Remedy]:
     cause = _(
         "The usual cause is that the jobs together need more memory than the worker may use."
     )
-    # A lower concurrency for the whole worker would make mail wait behind these jobs.
+    # Don't advise a lower concurrency for the whole worker. That would delay its other jobs too,
+    # such as mail.
     advice = _(
         "Run fewer of them at once, with `@job(concurrency=…)`, or give the worker more memory."
     )

@@ -42,7 +42,7 @@ _HOLDS_AT_MOST: Final = 10
 
 
 def ends_by_itself(pause: QueueState | JobPauseState) -> bool:
-    """Return whether a pause will end by itself."""
+    """Return whether a pause has an end time, and hasn't outlasted it by much."""
     return pause.resumes_in is not None and pause.resumes_in > -_ENDS_WITHIN
 
 

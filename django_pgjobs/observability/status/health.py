@@ -18,8 +18,6 @@ from typing import Any, Final
 import psycopg
 
 from ...conf import PgJobsSettings, get_settings
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE
-from ...definitions.attempts.refusals import public_reason
 from ...policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
 from ...states import EXPIRED_FINGERPRINT
@@ -34,11 +32,10 @@ from ...store.monitoring.errors import (
     has_unchecked_dead_jobs,
     list_dead_jobs,
     list_muted_errors,
-    list_refused_jobs,
     search_all_dead_jobs,
 )
 from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
-from ...store.monitoring.queues import QueueState, QueueWait, read_queues, read_waits
+from ...store.monitoring.queues import QueueState, read_queues, read_waits
 from ...store.monitoring.server import (
     ClockStall,
     ServerMode,
@@ -76,7 +73,6 @@ from .job_problems import (
 from .json_rows import breaker_as_dict, queue_as_dict, schedule_as_dict
 from .late_queues import Occupancy, read_occupancy
 from .lateness import (
-    REFUSED_WITHIN,
     ROWS_AT_MOST,
     Backlog,
     is_dependency,
@@ -91,6 +87,7 @@ from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losse
 from .overlap_warnings import with_overlap_warnings
 from .problems import COUNT_AT_MOST, Problem, name_tenants, problem_key, problems_as_dict
 from .queue_problems import late_tenant_jobs_problem, problems_of_queues
+from .reading import READ_AT_MOST, read_queue_states, read_refused_jobs
 from .roots import CauseTracer
 from .site_problems import (
     DEFAULT_ROWS_AT_MOST,
@@ -107,8 +104,16 @@ from .site_problems import (
 from .stalls import Stalls, read_stalls, with_stalls
 from .stuck_problems import blocked_problem, failing_problem, missing_job_problem
 
-#: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
-READ_AT_MOST: Final = 1_000
+__all__ = [
+    "DEAD_WITHIN",
+    "READ_AT_MOST",
+    "Health",
+    "HealthData",
+    "read_health",
+    "read_health_data",
+    "read_problems_of_tenants",
+    "read_queue_states",
+]
 
 #: How long a dead job is reported as a problem, unless it is redriven.
 DEAD_WITHIN: Final = timedelta(days=1)
@@ -216,6 +221,7 @@ class HealthData:
             backlog = holds.backlog()
             behind_holds = holds.problems()
         dead = without_muted(self.dead, self.muted)
+        # The recent failed attempts of each error, which add details to its dead jobs' problem.
         latest = {(failure.job_name, failure.fingerprint): failure for failure in backlog.failures}
         late_jobs = filter(is_late, backlog.blocked)
         late_at_gates = {jobs.queue_name for jobs in late_jobs if not is_dependency(jobs.gate)}
@@ -352,7 +358,8 @@ def read_health_data(
             queues=queues,
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
-            # ``defaults[table]`` is the size of the default partition: don't count an empty one.
+            # ``defaults[table]`` is the size of the default partition. Count its rows unless that
+            # is 0, or None for a missing partition.
             default_rows={
                 table: defaults[table]
                 and count_default_rows(connection, table=table, limit=DEFAULT_ROWS_AT_MOST)
@@ -366,7 +373,7 @@ def read_health_data(
             held_by_breaker={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
-            refused=_read_refused_jobs(connection, now),
+            refused=read_refused_jobs(connection, now),
             unresponsive=unresponsive,
             crashed_workers=read_repeated_crashes(
                 connection,
@@ -425,55 +432,12 @@ def read_problems_of_tenants(
         # Releases are hidden from these users.
         failing_problem(dataclasses.replace(failure, release=""))
         for failure in failures
-        if keeps_failing(failure) and not is_muted(failure.fingerprint, 0, muted)
+        if keeps_failing(failure) and not is_muted(failure.fingerprint, dead=0, muted=muted)
     ]
     errors = [*map(dead_jobs_problem, dead), *failing]
     errors = fold_symptoms(with_overlap_warnings(errors, scheduled))
     problems = [*late, *stuck, *errors, *map(expired_jobs_problem, lost)]
     return summarize_excess(name_tenants(problems))
-
-
-def read_queue_states(
-    connection: Executor, *, unresponsive_after: timedelta, queue: str | None = None
-) -> list[QueueState]:
-    """Return the state of each queue, or only of ``queue``, including its wait time.
-
-    Workers that were last seen more than ``unresponsive_after`` ago are not counted.
-    """
-    with read_only(connection):
-        states = read_queues(
-            connection, limit=COUNT_AT_MOST, unresponsive_after=unresponsive_after, queue=queue
-        )
-        waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
-    by_queue = {wait.queue_name: wait for wait in waits}
-    return [_with_wait(state, by_queue.get(state.queue_name)) for state in states]
-
-
-def _with_wait(state: QueueState, wait: QueueWait | None) -> QueueState:
-    if wait is None:
-        return state
-    return dataclasses.replace(
-        state,
-        oldest_pending_age=wait.age,
-        oldest_ungated_age=wait.ungated_age,
-        tenants=wait.tenants,
-        longest_waits=dict(zip(wait.longest_tenants, wait.longest_ages, strict=True)),
-    )
-
-
-def _read_refused_jobs(connection: Executor, now: datetime) -> list[RefusedJobs]:
-    refused = list_refused_jobs(
-        connection,
-        fingerprint=NEEDS_NEWER_CODE,
-        within=REFUSED_WITHIN,
-        most=COUNT_AT_MOST,
-        limit=READ_AT_MOST,
-        now=now,
-    )
-    return [
-        dataclasses.replace(jobs, reason=public_reason(jobs.error_class, jobs.reason))
-        for jobs in refused
-    ]
 
 
 def _find_dead_jobs(

@@ -123,7 +123,8 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         *sentences,
         kind=Kind.DEAD_JOBS,
-        # Outbox events that expired after another error than the first ones need their own key.
+        # Expired outbox events all have one fingerprint, but get a problem for each last error.
+        # ``is_further_cause`` marks all but the first of those, which need keys of their own.
         key=key_with_error_class(jobs) if jobs.is_further_cause else key,
         message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,

@@ -33,11 +33,11 @@ COUNT_AT_MOST: Final = 10_000
 _CONSEQUENCES_AT_MOST: Final = 5
 
 #: Times older than this are shown with their date.
-_TODAY: Final = timedelta(hours=12)
+_SHOW_DATE_AFTER: Final = timedelta(hours=12)
 
 
 class Subject(StrEnum):
-    """What a problem is about, which determines where to fix it."""
+    """What a problem is about. The admin chooses a problem's links and buttons by it."""
 
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"
@@ -111,30 +111,44 @@ class Problem:
     """Something that needs an operator's attention.
 
     Attributes:
-        text: what is wrong, in one sentence.
-        detail: who is affected, since when, why, and then what to do: ``facts`` and ``remedies``.
-        name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
+        kind: what is wrong, as a stable value.
+        subject: what the problem is about.
+        name: the name of that queue, breaker and so on; for dead jobs, the error's fingerprint.
+        job_id: the job to look at, if any.
         is_error: True if jobs are dead or late; otherwise the problem is a warning.
+
+    Its wording:
+        text: what is wrong, in one sentence.
+        detail: the sentences that follow. First come the ``facts``, and then the ``remedies``.
+        remedies: what to do. The first is the one to try; the others are alternatives.
+        message: the error's message, which may contain private data and is not in ``str()``.
+        private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
+
+    Its extent:
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
         tenant_id: the affected tenant, if only one is known. ``name_tenants`` puts it in words.
+        size: how many jobs, or other things, its text counts. Its alert escalates as that grows.
         age: how long the problem has lasted, if known.
+        last_age: the time since the latest of its jobs died or expired, if known.
+
+    Its links to other problems:
         key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
         cause: the key of the problem that would explain this one.
         consequences: the problems that this one explains.
-        sequels: the keys of the problems that it turns into unless it is fixed.
-        job_id: the job to look at, if any.
-        message: the error's message, which may contain private data and is not in ``str()``.
-        private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
+        sequels: the keys of the problems that it turns into unless it is fixed. For example, an
+            unresponsive worker may turn into a queue without workers.
+
+    Its alert:
         grace: how long it may take to fix itself. Its alert waits at least that long.
-        alert_key: shared by the problems that get one alert together; empty if it gets its own.
-        size: how many jobs, or other things, its text counts. Its alert escalates as that grows.
-        last_age: the time since it last lost a job, if known.
-        job_name: the name of the jobs that are dead.
-        advice: the sentence of ``detail`` that says to redrive them.
-        is_final: whether a redrive is certain to fail again.
-        error_classes: the filter value that separates them from others with their fingerprint.
         is_urgent: whether its alert is sent at once, without waiting to see if it lasts.
-        remedies: the end of ``detail``. The first is the one to try; the others are alternatives.
+        alert_key: shared by the problems that get one alert together; empty if it gets its own.
+
+    Only for dead jobs:
+        job_name: their name.
+        advice: the sentence of ``detail`` that says to redrive them; empty if that can't help.
+        is_final: whether a redrive is certain to fail again.
+        error_classes: for expired outbox events, which all have one fingerprint, the value of the
+            admin's filter that selects them by their last error.
     """
 
     text: str
@@ -165,6 +179,7 @@ class Problem:
     is_final: bool = False
 
     def __post_init__(self) -> None:
+        # The class is frozen, so this is how to give the key its default.
         object.__setattr__(self, "key", self.key or self.kind.value)
 
     def __str__(self) -> str:
@@ -175,7 +190,7 @@ class Problem:
         """The sentences that list its first consequences; empty if it has none."""
         if not self.consequences:
             return ""
-        # Problems with the same key are grouped too, although none causes another.
+        # causes.py also files a problem under another with the same key, which didn't cause it.
         is_similar = self.consequences[0].key == self.key
         texts = [problem.text for problem in self.consequences[:_CONSEQUENCES_AT_MOST]]
         return " ".join([_("Similarly:") if is_similar else _("As a result:"), *texts])
@@ -194,7 +209,10 @@ class Problem:
         return replace(self, text=text, consequences=consequences).with_detail(facts, *remedies)
 
     def with_detail(self, *sentences: str | Remedy) -> Problem:
-        """Return this problem with another detail, in which the facts precede the remedies."""
+        """Return this problem with these sentences as its detail.
+
+        Strings are facts, and come before all remedies. Empty ones are skipped.
+        """
         facts = [sentence for sentence in sentences if isinstance(sentence, str)]
         remedies = tuple(sentence for sentence in sentences if isinstance(sentence, Remedy))
         detail = " ".join(filter(None, [*facts, *map(str, remedies)]))
@@ -216,22 +234,23 @@ def build_problem(
         has_more: Only some of the jobs were read, so more tenants may be affected.
         fields: Other fields of ``Problem``. ``tenants`` are given as ids, which are then counted.
     """
-    ids = set(fields.pop("tenants", ())) - {0}
-    tenants_to_count = len(ids)
-    doubt = ""
-    if len(ids) == 1:
-        # A sole tenant is named instead: see name_tenants().
-        tenants_to_count = 0
-        fields["tenant_id"] = min(ids)
+    # 0 stands for no tenant.
+    tenant_ids = set(fields.pop("tenants", ())) - {0}
+    tenants_to_mention = len(tenant_ids)
+    caveat = ""
+    if len(tenant_ids) == 1:
+        # Don't say "1 tenant". name_tenants() later adds a sentence that names it.
+        tenants_to_mention = 0
+        fields["tenant_id"] = min(tenant_ids)
         if has_more:
-            doubt = _("Not all jobs were checked, so there may be others.")
-    extent = _describe_extent(tenants_to_count, fields.get("age"), has_more=has_more)
-    problem = Problem(text, kind=kind, tenants=len(ids), **fields)
-    return problem.with_detail(doubt, extent, *sentences)
+            caveat = _("Not all jobs were checked, so there may be others.")
+    extent = _describe_extent(tenants_to_mention, fields.get("age"), has_more=has_more)
+    problem = Problem(text, kind=kind, tenants=len(tenant_ids), **fields)
+    return problem.with_detail(caveat, extent, *sentences)
 
 
 def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
-    """Name the tenant of each problem that has only one.
+    """Start the detail of each problem that has only one tenant with that tenant's name.
 
     Reading the names has a timeout, so that a locked table can't delay an alert.
     """
@@ -272,13 +291,13 @@ def _problem_as_dict(problem: Problem) -> dict[str, Any]:
 
 
 def _describe_extent(tenants: int, age: timedelta | None, *, has_more: bool) -> str:
-    """Return a sentence about how many tenants a problem affects, and since when."""
+    """Say since when a problem has lasted, and how many tenants it affects unless that is 0."""
     if age is None:
         return ""
     since = local_time(timezone.now() - age)
     values = {
         "tenants": format_job_count(tenants, has_more=has_more),
-        "time": date_format(since, "H:i" if age < _TODAY else "j M H:i"),
+        "time": date_format(since, "H:i" if age < _SHOW_DATE_AFTER else "j M H:i"),
         "age": duration(age),
     }
     if not tenants:

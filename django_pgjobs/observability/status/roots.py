@@ -9,7 +9,12 @@ that hold a limit's permits (``limit api``). A blocker may be blocked itself, so
 recursive.
 
 Each problem is identified by a string, its ``key``, and problems with the same key are reported
-together. A problem's ``cause`` is the key of the problem that explains it.
+together. A problem's ``cause`` is the key of the problem that explains it. If job 42 is named
+``shop.export``, its problem has the key ``long_running:shop.export``, and that is the cause of the
+late jobs' problem. An empty string stands for no key or no cause.
+
+health.py calls ``CauseTracer.problems``. This module only decides which problems exist and how
+they are linked, and stuck_problems.py words them.
 """
 
 from __future__ import annotations
@@ -24,9 +29,9 @@ from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ...states import EVENT_JOBS, JobStatus
 from ...store.breakers import BreakerState
 from ...store.monitoring.queues import QueueState
-from ...store.monitoring.stuck import BlockedJobs, Blocker, Failures, LongRun
+from ...store.monitoring.stuck import BlockedJobs, Blocker, Failures, LimitRule, LongRun
 from ...store.pauses import JobPauseState
-from . import stuck_problems as report
+from . import stuck_problems
 from .late_queues import explain_long_runs
 from .lateness import (
     Backlog,
@@ -40,7 +45,7 @@ from .lateness import (
 from .problems import Kind, Problem, Subject, problem_key
 
 #: The start of the key of a problem about jobs that wait for a parent or a batch.
-_DEPENDENTS: Final = "dependents"
+_DEPENDENTS_PREFIX: Final = "dependents"
 #: The statuses of a job that is backing off after a failure, or is snoozed.
 _POSTPONED: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
 
@@ -52,12 +57,12 @@ class _Trace:
     Attributes:
         key: the key of the problem that reports these jobs; empty if their wait is expected.
         cause: the key of that problem's cause, if any.
-        job: the job that they are waiting for, if any.
+        blocker: the job that they are waiting for, if any.
     """
 
     key: str = ""
     cause: str = ""
-    job: Blocker | None = None
+    blocker: Blocker | None = None
 
 
 #: The trace of jobs whose wait is no problem.
@@ -70,6 +75,10 @@ class CauseTracer:
     A *suspect* is a job that looks hung or failing. It is *proven* once it has reached the
     threshold for a report. An unproven suspect is reported too as soon as something behind it is
     late, so that a symptom is never announced before its cause.
+
+    The work has three parts. The constructor finds the suspects. ``problems`` then goes through
+    the late work. For each gate, ``_trace`` finds the blocker that is stuck, and ``_find_cause``
+    finds the problem that explains that job, by tracing its own gate if it is blocked too.
 
     Args:
         others: the problems that were found elsewhere.
@@ -92,7 +101,7 @@ class CauseTracer:
     ) -> None:
         self._backlog = backlog
         self._others = others
-        self._known_keys = {problem.key for problem in others}
+        self._other_keys = {problem.key for problem in others}
         self._queues = {queue.queue_name: queue for queue in queues}
         self._pauses_by_gate = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
         self._slow_limits = slow_limits
@@ -103,15 +112,15 @@ class CauseTracer:
         # The suspects' problems, by key.
         self._suspects: dict[str, Problem] = {}
         # The keys of the suspects' problems that are proven.
-        self._proven: set[str] = set()
+        self._proven_keys: set[str] = set()
         # The key of a suspect's problem: by job id for hung jobs, and by name for failing ones.
         self._hung_key_by_id: dict[int, str] = {}
         self._failing_key_by_name: dict[str, str] = {}
-        self._traces: dict[str, _Trace] = {}
+        self._traces_by_gate: dict[str, _Trace] = {}
         # The batches in which no job has finished for a while.
         self._quiet_batches_by_gate = {f"{BATCH}{batch.id}": batch for batch in backlog.batches}
-        self._find_long_runs()
-        self._find_failures(breakers, muted)
+        self._add_hung_suspects()
+        self._add_failing_suspects(breakers, muted)
 
     def problems(self) -> list[Problem]:
         """Return the problems, causes and symptoms alike, including the others."""
@@ -126,7 +135,7 @@ class CauseTracer:
             *self._schedule_problems(),
         ]
         # Report a suspect if it is proven, causes a symptom, or causes another reported suspect.
-        reported_keys = self._proven | {problem.cause for problem in symptoms}
+        reported_keys = self._proven_keys | {problem.cause for problem in symptoms}
         reported_keys |= {
             problem.cause for key, problem in self._suspects.items() if key in reported_keys
         }
@@ -135,31 +144,33 @@ class CauseTracer:
             *(problem for key, problem in self._suspects.items() if key in reported_keys),
         ]
 
-    def _find_long_runs(self) -> None:
+    def _add_hung_suspects(self) -> None:
         """Add the running jobs that look hung as suspects, with one problem per job name."""
         by_name: defaultdict[str, list[LongRun]] = defaultdict(list)
         for run in self._backlog.runs:
             # The problem of an unresponsive worker covers its jobs.
-            if problem_key("worker", run.worker_id) not in self._known_keys:
+            if problem_key("worker", run.worker_id) not in self._other_keys:
                 by_name[run.job_name].append(run)
         for name, runs in by_name.items():
             usual = self._backlog.usual.get(name)
             # A job is a suspect after half of the time at which it counts as hung.
             suspects = [run for run in runs if seems_hung(run, usual, share=0.5)]
             hung = [run for run in suspects if seems_hung(run, usual)]
-            if suspects:
-                problem = report.long_run_problem(hung or suspects, usual)
-                problem = _blame_lock_holder(problem, hung or suspects)
-                problem = self._add_tenant_cap_advice(problem, runs)
-                self._add_suspect(problem, is_proven=bool(hung))
-                for run in suspects:
-                    self._hung_key_by_id.setdefault(run.id, problem.key)
+            if not suspects:
+                continue
+            described = hung if hung else suspects
+            problem = stuck_problems.long_run_problem(described, usual)
+            problem = _blame_lock_holder(problem, described)
+            problem = self._add_tenant_cap_advice(problem, runs)
+            self._add_suspect(problem, is_proven=bool(hung))
+            for run in suspects:
+                self._hung_key_by_id.setdefault(run.id, problem.key)
 
     def _add_tenant_cap_advice(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
         """Add the advice to cap the tenant whose long jobs fill the queue.
 
-        The problem of a late queue has that advice too, but this problem's alert comes first, and
-        is sent instead of that problem's alert.
+        ``problem`` is about those long jobs. The late queue's problem has the same advice, but its
+        alert isn't sent, because the alert about the long jobs comes first and replaces it.
         """
         queue = self._queues.get(runs[0].queue_name)
         capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
@@ -172,7 +183,9 @@ class CauseTracer:
             return problem.with_detail(problem.facts, *problem.remedies, *advice)
         return problem.with_detail(problem.facts, *advice, *problem.remedies)
 
-    def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
+    def _add_failing_suspects(
+        self, breakers: Sequence[BreakerState], muted: Collection[str]
+    ) -> None:
         """Add the failing jobs as suspects. If their breaker is open, it is their cause."""
         open_breaker_by_job = {
             name: breaker.name for breaker in breakers for name in breaker.job_names
@@ -183,7 +196,7 @@ class CauseTracer:
             if was_refused(failure.fingerprint):
                 # A worker requeued these jobs because it couldn't run them.
                 continue
-            problem = report.failing_problem(failure)
+            problem = stuck_problems.failing_problem(failure)
             breaker_name = open_breaker_by_job.get(failure.job_name)
             if breaker_name and self._may_explain(breaker_name, failure):
                 problem = replace(problem, cause=problem_key("breaker", breaker_name))
@@ -205,7 +218,7 @@ class CauseTracer:
     def _add_suspect(self, problem: Problem, *, is_proven: bool) -> None:
         self._suspects[problem.key] = problem
         if is_proven:
-            self._proven.add(problem.key)
+            self._proven_keys.add(problem.key)
 
     def _blame_hung_jobs(self, problem: Problem) -> Problem:
         """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
@@ -217,7 +230,8 @@ class CauseTracer:
         running_in_all_queues = sum(other.running for other in self._queues.values())
         # Check the queue's own jobs first, and then all jobs, because queues may share workers.
         for runs, running in ((hung_in_queue, queue.running), (hung, running_in_all_queues)):
-            if runs and 2 * len(runs) >= max(running, queue.slots):
+            slots = max(running, queue.slots)
+            if runs and len(runs) >= slots / 2:
                 return replace(problem, cause=self._hung_key_by_id[runs[0].id])
         return problem
 
@@ -225,11 +239,12 @@ class CauseTracer:
         """Yield a problem for each limit that jobs have long been reporting as exhausted."""
         for limit in self._backlog.exhausted:
             gate = LIMIT + limit.name
+            # The gate of one of the limit's keys has a suffix, as in "limit api/tenant-7".
             blocked = [
                 jobs for jobs in self._backlog.blocked if jobs.gate.partition("/")[0] == gate
             ]
             if limit.name not in self._slow_limits and stays_exhausted(limit, blocked):
-                yield report.exhausted_limit_problem(limit, blocked)
+                yield stuck_problems.exhausted_limit_problem(limit, blocked)
 
     def _gate_problems(self) -> Iterator[Problem]:
         """Yield the problems of late blocked jobs. Gates that trace to the same key share one."""
@@ -240,89 +255,99 @@ class CauseTracer:
         for key, blocked in by_key.items():
             # Skip an expected wait, which has no key. Also skip a key that is already reported,
             # such as an open breaker's, whose problem counts the jobs.
-            if key and key not in self._known_keys:
-                blocked.sort(key=lambda jobs: -jobs.age)
-                causes = (self._trace(jobs.gate).cause for jobs in blocked)
-                problem = self._gate_problem(key, blocked)
-                yield replace(problem, cause=next(filter(None, causes), ""))
+            if not key or key in self._other_keys:
+                continue
+            blocked.sort(key=lambda jobs: -jobs.age)
+            problem = self._gate_problem(key, blocked)
+            # Of the gates that have a cause, the one with the longest wait decides.
+            causes = (self._trace(jobs.gate).cause for jobs in blocked)
+            yield replace(problem, cause=next(filter(None, causes), ""))
 
     def _gate_problem(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
-        """Describe late jobs by the gate of those that have waited longest, which come first."""
+        """Describe late jobs by the first gate in ``blocked``, which has the longest wait."""
         gate = blocked[0].gate
         if limit := self._backlog.limits.get(gate):
-            return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
+            return stuck_problems.limit_problem(
+                limit, blocked, self._backlog.blockers.get(gate, [])
+            )
         if gate in self._pauses_by_gate:
-            return report.paused_job_problem(self._pauses_by_gate[gate], blocked)
-        if job := self._trace(gate).job:
-            return report.behind_job_problem(key, blocked, job)
-        return report.blocked_problem(key, blocked)
+            return stuck_problems.paused_job_problem(self._pauses_by_gate[gate], blocked)
+        if blocker := self._trace(gate).blocker:
+            return stuck_problems.behind_job_problem(key, blocked, blocker)
+        return stuck_problems.blocked_problem(key, blocked)
 
     def _batch_problems(self) -> Iterator[Problem]:
         """Yield a problem for each batch that has stopped advancing and has a stuck member."""
         for gate, batch in self._quiet_batches_by_gate.items():
             if member := self._find_stuck_blocker(gate):
-                problem = report.stalled_batch_problem(batch, member)
-                key = self._key_for_work_behind("batch", member)
+                problem = stuck_problems.stalled_batch_problem(batch, member)
+                key = self._key_by_blocker("batch", member)
                 yield replace(problem, key=key, cause=self._find_cause(member))
 
     def _schedule_problems(self) -> Iterator[Problem]:
         """Yield a problem for each schedule that keeps being skipped for an unfinished job."""
         for schedule in self._backlog.skipped:
             for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
-                problem = report.skipped_schedule_problem(schedule, job)
-                key = self._key_for_work_behind("skipped", job)
+                problem = stuck_problems.skipped_schedule_problem(schedule, job)
+                key = self._key_by_blocker("skipped", job)
                 yield replace(problem, key=key, cause=self._find_cause(job))
 
-    def _key_for_work_behind(self, prefix: str, job: Blocker) -> str:
-        """Return a problem key based on the blocking job's cause, or else on its name.
+    def _key_by_blocker(self, prefix: str, job: Blocker) -> str:
+        """Return the key for a batch or a schedule that ``job`` holds up.
 
-        That way, everything that such jobs hold up shares one alert.
+        It is based on the job's cause, or else on its name, and not on the batch or the schedule.
+        So a hundred batches that are stalled for one reason share one alert.
         """
         return problem_key(prefix, self._find_cause(job) or job.job_name)
 
     def _trace(self, gate: str) -> _Trace:
         """Return why the jobs at a gate are late. The result is cached."""
-        if gate not in self._traces:
+        if gate not in self._traces_by_gate:
             # Store an empty result first. It ends the recursion if a member of a batch waits for
             # that batch.
-            self._traces[gate] = _Trace()
-            self._traces[gate] = self._trace_uncached(gate)
-        return self._traces[gate]
+            self._traces_by_gate[gate] = _Trace()
+            self._traces_by_gate[gate] = self._trace_uncached(gate)
+        return self._traces_by_gate[gate]
 
     def _trace_uncached(self, gate: str) -> _Trace:
         """Work out why the jobs at a gate are late, depending on the kind of gate."""
-        # The name of a limit or a breaker, such as "api" for the gate "limit api/tenant-7".
-        name = limit_or_breaker_name(gate)
         blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses_by_gate:
             return _Trace(problem_key("pause", self._pauses_by_gate[gate].job_name))
-        if gate.startswith(BREAKER) and problem_key("breaker", name) in self._known_keys:
-            return _Trace(problem_key("breaker", name))
+        breaker_key = problem_key("breaker", limit_or_breaker_name(gate))
+        if gate.startswith(BREAKER) and breaker_key in self._other_keys:
+            return _Trace(breaker_key)
         if limit := self._backlog.limits.get(gate):
-            cause = self._find_cause(self._find_stuck_blocker(gate))
-            # A limit may be slow on purpose, but that explains neither a stuck job that holds its
-            # permits, nor a limit that is set to 0.
-            is_expected = name in self._slow_limits and not cause and not limit.is_zero
-            return _EXPECTED_WAIT if is_expected else _Trace(report.limit_key(limit), cause)
+            return self._trace_limit(gate, limit)
         queue = self._late_by_gate[gate][0].queue_name
         if not blockers:
             # Nothing keeps the gate closed, so the maintenance process should have opened it.
-            return _Trace(problem_key("blocked", queue), Kind.MAINTENANCE)
+            return _Trace(problem_key("blocked", queue), cause=Kind.MAINTENANCE)
         if gate.startswith(GROUP):
             return self._trace_group(blockers[0], queue)
         return self._trace_dependency(gate, queue)
+
+    def _trace_limit(self, gate: str, limit: LimitRule) -> _Trace:
+        """Trace a limit to a stuck job that holds its permits, if there is one."""
+        cause = self._find_cause(self._find_stuck_blocker(gate))
+        # A limit may be slow on purpose, but that explains neither a stuck job that holds its
+        # permits, nor a limit that is set to 0.
+        is_slow_on_purpose = limit_or_breaker_name(gate) in self._slow_limits
+        if is_slow_on_purpose and not cause and not limit.is_zero:
+            return _EXPECTED_WAIT
+        return _Trace(stuck_problems.limit_key(limit), cause=cause)
 
     def _trace_group(self, first: Blocker, queue: str) -> _Trace:
         """Trace a group to its first job. A wait at a limit that is slow on purpose is fine."""
         cause = self._find_cause(first)
         gate = first.held_by or ""
-        if (
-            not cause
-            and gate.startswith(LIMIT)
-            and limit_or_breaker_name(gate) in self._slow_limits
-        ):
+        is_at_slow_limit = (
+            gate.startswith(LIMIT) and limit_or_breaker_name(gate) in self._slow_limits
+        )
+        if is_at_slow_limit and not cause:
             return _EXPECTED_WAIT
-        return _Trace(problem_key("group", cause or queue), cause, first)
+        # Groups share a problem if they have the same cause or, without one, the same queue.
+        return _Trace(problem_key("group", cause or queue), cause=cause, blocker=first)
 
     def _trace_dependency(self, gate: str, queue: str) -> _Trace:
         """Trace dependents to the parent job or batch member that is stuck, if there is one."""
@@ -334,15 +359,15 @@ class CauseTracer:
         if job is None:
             return _EXPECTED_WAIT
         # The cause is the stalled batch's problem, or else whatever holds up the parent.
-        cause = self._key_for_work_behind("batch", job) if is_batch else self._find_cause(job)
-        if job.held_by and cause.startswith(_DEPENDENTS):
+        cause = self._key_by_blocker("batch", job) if is_batch else self._find_cause(job)
+        if job.held_by and cause.startswith(_DEPENDENTS_PREFIX):
             # The parent is itself a late dependent. A whole chain is one problem, which names the
             # job at its head.
             return self._trace(job.held_by)
-        return _Trace(problem_key(_DEPENDENTS, cause or queue), cause, job)
+        return _Trace(problem_key(_DEPENDENTS_PREFIX, cause or queue), cause=cause, blocker=job)
 
     def _find_stuck_blocker(self, gate: str) -> Blocker | None:
-        """Return a job at a gate that has a problem, or that keeps being postponed."""
+        """Return a gate's blocker that has a problem, or else one that keeps being postponed."""
         blockers = self._backlog.blockers.get(gate, ())
         if gate.startswith(BATCH):
             running_queues = {
@@ -373,19 +398,27 @@ class CauseTracer:
         if job is None:
             return ""
         if job.held_by:
+            # The job is blocked itself. That is a problem only if the jobs at its gate are late.
             return self._trace(job.held_by).key if job.held_by in self._late_by_gate else ""
-        # List the problems that could explain the job's status, and return the first that exists.
-        # The "job" problem says that no worker can run jobs with this name.
-        keys = [problem_key("job", job.job_name)]
+        for key in self._list_possible_causes(job):
+            if key in self._other_keys or key in self._suspects:
+                return key
+        return ""
+
+    def _list_possible_causes(self, job: Blocker) -> list[str]:
+        """Return the keys of the problems that, if they exist, explain a job's status."""
+        if job.status == JobStatus.SCHEDULED:
+            return []
         if job.status == JobStatus.RUNNING:
-            keys = [problem_key("worker", job.locked_by), self._hung_key_by_id.get(job.id, "")]
-        elif job.status == JobStatus.PENDING:
-            keys += [problem_key("queue", job.queue_name), Kind.NO_WORKERS]
-        elif job.status == JobStatus.FAILED and job.has_lingered:
-            keys.append(self._failing_key_by_name.get(job.job_name, ""))
-        elif job.status == JobStatus.SCHEDULED:
-            return ""
-        return next((key for key in keys if key in self._known_keys or key in self._suspects), "")
+            unresponsive_worker = problem_key("worker", job.locked_by)
+            return [unresponsive_worker, self._hung_key_by_id.get(job.id, "")]
+        # This problem says that no worker can run jobs with this name.
+        refused = problem_key("job", job.job_name)
+        if job.status == JobStatus.PENDING:
+            return [refused, problem_key("queue", job.queue_name), Kind.NO_WORKERS]
+        if job.status == JobStatus.FAILED and job.has_lingered:
+            return [refused, self._failing_key_by_name.get(job.job_name, "")]
+        return [refused]
 
 
 def _blame_lock_holder(problem: Problem, runs: Sequence[LongRun]) -> Problem:

@@ -137,6 +137,7 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
             problems.append(_message_problem(message, meant))
             causes[message.job_id] = problems[-1].key
     for jobs in stalls.snoozing:
+        # ``longest`` is the most time that a recent job with this name took to finish.
         if jobs.age > max(_SNOOZING_TARGET_FACTOR * jobs.target, 2 * jobs.longest):
             # If a problem already names one of these jobs, make it the cause, to avoid a second
             # alert. The work behind a snoozing job is late much sooner than the job is reported.
