@@ -1,8 +1,8 @@
 """The fast path: one job in one statement, without the pipeline's transaction.
 
-The *pipeline* is the general way to enqueue (pipeline.py). Most single enqueues skip it. So do all
-Celery tasks, and Django's tasks without ``unique_by``: their backends set none of the options that
-``fits_fast_path`` rules out.
+The *pipeline* is the general way to enqueue (pipeline.py). Most single enqueues take the fast path
+instead. All Celery tasks take it, and so do Django's tasks without ``unique_by``, because their
+backends set none of the options that ``fits_fast_path`` rules out.
 
 A large bulk insert also skips the pipeline if its only stage would be the COPY. The pipeline
 creates an object for each job, which would add to the CPU time.
@@ -36,7 +36,7 @@ from .waking import note_woken, should_wake_for, wake_workers_for
 from .web_requests import note_enqueue
 
 #: Returns a context manager, such as a savepoint, that the caller wants around a step.
-_Scope = Callable[[], AbstractContextManager[None]]
+_ContextFactory = Callable[[], AbstractContextManager[None]]
 
 
 def fits_fast_path(job: NewJob) -> bool:
@@ -50,16 +50,18 @@ def fits_fast_path(job: NewJob) -> bool:
 
 @contextmanager
 def fast_enqueue(
-    job: NewJob, *, block: _Scope = nullcontext, scope: _Scope = nullcontext
+    job: NewJob, *, block: _ContextFactory = nullcontext, scope: _ContextFactory = nullcontext
 ) -> Iterator[InsertedJob | None]:
     """Check a job's quotas and insert it on the current shard. Yield None if its key is taken.
 
     Args:
         job: a job that fits the fast path.
-        block: entered once, around the insert and the body of the ``with`` statement. The quota
-            check comes before it, because an error in an atomic block without a savepoint would
-            break the caller's transaction.
-        scope: entered around the quota check, and again around the insert.
+        block: entered once, around the insert and the body of the ``with`` statement. Django's
+            task backend passes an atomic block, so that its signal's receivers commit with the
+            job. The quota check comes before it, because an error in an atomic block without a
+            savepoint would break the caller's transaction.
+        scope: entered around the quota check, and again around the insert. Celery's transport
+            passes one that selects its connection, and sets the tenant for row-level security.
     """
     if get_settings().quotas:
         with scope():
@@ -68,7 +70,7 @@ def fast_enqueue(
         yield insert_one(job, scope)
 
 
-def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
+def insert_one(job: NewJob, scope: _ContextFactory = nullcontext) -> InsertedJob | None:
     """Insert one job, and notify a worker if needed. Return None if its key is taken.
 
     That takes one statement. The queries run inside ``scope``, and the project's span processors
@@ -85,7 +87,7 @@ def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
     return inserted
 
 
-def _insert_traced(job: NewJob, scope: _Scope) -> InsertedJob | None:
+def _insert_traced(job: NewJob, scope: _ContextFactory) -> InsertedJob | None:
     # OpenTelemetry is an optional dependency.
     from ..definitions.attempts.tracing import sending  # noqa: PLC0415
 
@@ -105,6 +107,7 @@ def _insert_and_wake(job: NewJob) -> InsertedJob | None:
     # A plain job has no priority, start time, expiry, key or group, and gets a shorter statement.
     if job.is_plain and not should_wake:
         return enqueue_plain_job(connection, job)
+    # count is the number of idle workers to wake: one or none.
     inserted, notified = enqueue_job_and_wake(connection, job, count=int(should_wake))
     # This is the number of workers, or None if the statement didn't look for idle ones.
     if notified is not None:

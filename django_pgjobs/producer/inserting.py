@@ -4,6 +4,15 @@ Start reading at ``insert_or_find``. A *request* is one job of an enqueue, and t
 to set the job that the enqueue returns for it. That is the inserted job, unless an unfinished job
 already has the same ``idempotency_key``. That existing job is the key's *holder*.
 
+Most of this module is about the rare holder that can't simply be returned:
+
+- It will never run, because it has expired or is about to be cancelled with the workflow that has
+  enqueued it. Its key is freed, and the new job is inserted.
+- It is running, but is being cancelled. The new job is inserted as its *successor*, which runs
+  unless the holder completes after all (keys/restarts.py).
+- It is itself a successor, and the job before it has completed. Its key is freed too.
+- It is the job whose handler is enqueueing. The new job may be its *next run* (keys/next_runs.py).
+
 To avoid deadlocks, only a call with a single job may wait for a holder's lock (``may_wait``). A
 larger one raises ``ContendedKeyError``, and keys/key_order.py splits it and tries again.
 """
@@ -41,7 +50,10 @@ MIN_JOBS_FOR_COPY: Final = 100
 
 
 def with_shared_key(job: NewJob) -> NewJob:
-    """Return a job that can be inserted while another has its key in the unique index."""
+    """Return a copy of a job that can be inserted while another job has its key.
+
+    The copy *shares* the key: it stores it outside the unique index, which allows only one job.
+    """
     return replace(job, idempotency_key=None, shared_key=job.idempotency_key)
 
 
@@ -64,25 +76,28 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     # A job has a key policy if it uses unique_for, debounce or replace.
     without_policy = [request for request in requests if not request.job.key_policy]
     remaining = requests
-    # Insert the jobs or find their holders. A holder may turn out never to run. Its key is then
-    # freed, and its request goes through the loop again.
     while remaining:
         keyed = [request for request in remaining if request.job.idempotency_key]
         keyed_without_policy = [request for request in keyed if not request.job.key_policy]
+
+        # 1. Insert the jobs, or find their holders.
         with_shared_keys = _find_holders_outside_index(connection, keyed_without_policy)
         _insert_rows(connection, unresolved(remaining))
         _warn_if_both_may_run(keyed_without_policy, with_shared_keys)
-        # The holder never runs if it is about to be cancelled with its workflow.
+
+        # 2. Free the keys of holders that will never run, and repeat those requests.
         is_one_left = len(remaining) == 1
         remaining = _retry_if_cancelled_with_workflow(connection, keyed, may_wait=is_one_left)
         if not remaining:
-            # Nor does it if it was to run in place of a job that has completed after all.
             remaining = free_unneeded_successor_key(connection, without_policy, may_wait=is_single)
-    # If the holder is running but being cancelled, the new job is still inserted, as its
-    # successor, which runs unless the holder completes (keys/restarts.py).
+
+    # 3. If the holder is being cancelled, insert the job as its successor. This succeeds only for
+    # a single request, and includes step 5.
     if insert_successor(connection, without_policy, may_wait=is_single):
         return
+    # 4. If the holder is the job that is enqueueing, insert its next run.
     written = _add_next_run(connection, requests)
+    # 5. Link the new jobs, and wake workers.
     _finish_writes(connection, written)
 
 
@@ -112,7 +127,7 @@ def _finish_writes(connection: BaseDatabaseWrapper, written: Sequence[EnqueueReq
     protect_returned_jobs(
         connection, [request for request in written if request.job.idempotency_key]
     )
-    _link(connection, written)
+    _link_new_jobs(connection, written)
     wake_workers_for(
         connection, [request.job for request in written if not request.job.dependencies]
     )
@@ -129,6 +144,7 @@ def protect_returned_jobs(
     existing_jobs = [
         (request.handle.id, request.job.meta)
         for request in requests
+        # The id is 0 if there is no job, as with if_missing="skip".
         if not request.handle.created and request.handle.id
     ]
     if existing_jobs:
@@ -164,7 +180,8 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
     if not requests:
         return
     jobs = job_rows(requests)
-    # The jobs already have ids if key_order.py has split their call.
+    # The jobs already have ids if key_order.py has split their call. Only the general statement,
+    # enqueue_jobs(), accepts ids.
     has_ids = jobs[0].id is not None
     if not has_ids and should_use_copy(jobs):
         for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
@@ -182,7 +199,8 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
         request = at_position(requests, row.position)
         request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
     _find_holders_in_index(connection, requests)
-    # These jobs were neither inserted nor matched to a holder, so their holder may have expired.
+    # A job is still unresolved if its key is taken, but no holder was found. That holder may have
+    # expired, so free its key and insert again.
     if remaining := unresolved(requests):
         _free_expired_keys(connection, job_rows(remaining), may_wait=len(jobs) == 1)
         _insert_rows(connection, remaining)
@@ -209,8 +227,8 @@ def _find_holders_in_index(
     skipped = unresolved(requests)
     if not skipped:
         return
-    # If this call has inserted a job with the same tenant, name and key (its identity), return
-    # that one, even if it has expired already.
+    # One call may have several jobs with the same tenant, name and key (their identity). If it has
+    # inserted one of them, return that one for the rest, even if it has expired already.
     inserted_ids = {
         request.job.identity: request.result.id
         for request in requests
@@ -222,6 +240,7 @@ def _find_holders_in_index(
             request.result = EnqueuedJob(
                 inserted_ids[identity], request.job.job_name, created=False
             )
+    # The other keys belong to jobs from earlier enqueues.
     if taken := unresolved(skipped):
         for holder in find_unfinished(connection, job_rows(taken)):
             request = at_position(taken, holder.position)
@@ -253,6 +272,7 @@ def _retry_if_cancelled_with_workflow(
     """Free the keys of holders that are about to be cancelled. Return the requests to repeat."""
     handles = [request.handle for request in requests]
     holder_ids = {handle.id for handle in handles if not handle.created}
+    # Leave out a holder that this call has inserted for another request with the same key.
     holder_ids -= {handle.id for handle in handles if handle.created}
     freed_ids = set(free_keys_of_cancelled_children(connection, holder_ids, may_wait=may_wait))
     clear_results(request for request in requests if request.handle.id in freed_ids)
@@ -262,10 +282,13 @@ def _retry_if_cancelled_with_workflow(
 def _add_next_run(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> Sequence[EnqueueRequest]:
-    """If the running job has enqueued its own key to run again, insert that job after all.
+    """Insert the next run, if the running job has enqueued its own key in order to run again.
 
-    So far, that request has the running job as its holder (keys/next_runs.py). Returns
-    ``requests``, with that one swapped for the request that was inserted.
+    So far, that request has been resolved with the running job, as the key's holder.
+
+    Returns:
+        The requests to link. They are ``requests``, but with the copy that was inserted in place
+            of the next run's request.
     """
     for request in requests:
         if not request.job.may_be_next_run:
@@ -284,7 +307,7 @@ def _add_next_run(
     return requests
 
 
-def _link(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+def _link_new_jobs(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Link the new jobs to their parents, their batches and the keys that they share."""
     linked = [
         (request.handle.id, request.job)

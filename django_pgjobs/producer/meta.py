@@ -34,7 +34,7 @@ from ..sentry import find_reporter
 from .options import MAX_TAGS, EnqueueOptions
 
 #: The most nested workflows to record for a child. Without a bound the list could grow forever,
-#: because each workflow may enqueue its own successor.
+#: because each workflow may enqueue its own next run.
 _ANCESTORS_AT_MOST: Final = 20
 
 
@@ -47,7 +47,13 @@ def encode_meta(
     is_unique: bool = False,
     is_next_run: bool = False,
 ) -> str | None:
-    """Return a new job's meta, or None if it is empty. ``entries`` are the package's own.
+    """Return a new job's meta, or None if it is empty.
+
+    Args:
+        entries: the package's own entries.
+        is_foreign: the job is a task of another framework, such as Celery.
+        is_unique: the job has ``unique_by``.
+        is_next_run: the running job is enqueueing itself, with the same key.
 
     Raises:
         InvalidOption: the project's data can't be stored.
@@ -55,9 +61,8 @@ def encode_meta(
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         entries = {**entries, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
-        # A child with a key may later be returned to other enqueues as their duplicate, and so do
-        # other people's work too. Two kinds of key don't count: that of a job that enqueues itself
-        # again, and that of another framework's task, such as Celery's (is_foreign).
+        # A child with a key is "shared": later enqueues may get it as their duplicate, so that it
+        # does other people's work too. The key of a next run or of a foreign task doesn't count.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = (
             _tag_entries(parent, options.tags, is_shared=bool(is_shared))

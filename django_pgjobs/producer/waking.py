@@ -131,6 +131,7 @@ def _notified_queues(connection: BaseDatabaseWrapper) -> set[str]:
         return set()
     hooks = connection.run_on_commit
     entry = _notified.get(connection)
+    # Start a new set if the entry's list of hooks is that of an earlier transaction or savepoint.
     if entry is None or entry[0] is not hooks:
         entry = (hooks, set())
         _notified[connection] = entry

@@ -33,6 +33,7 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
     if not gate_names:
         return
     alias = get_settings().database
+    # Leave a note for the maintenance process, which commits with the caller's writes.
     record_changes(connections[alias], gate_names)
     _gates_to_check.setdefault(connections[alias], set()).update(gate_names)
     # Don't use partial(): Django logs the error of a robust hook by its name, and a partial has
@@ -43,9 +44,11 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
 def _unblock(alias: str) -> None:
     connection = connections[alias]
     gates = _gates_to_check.pop(connection, None)
+    if not gates:
+        return
     # Do nothing inside a transaction, where the locks would be held until the caller's next
     # commit.
-    if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
+    if not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
     for _ in range(_TRIES):
         if mark_parents(connection, gates):

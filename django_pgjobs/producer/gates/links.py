@@ -52,6 +52,8 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         # Check the gates after the commit, in case a parent has finished already. Skip a batch
         # that this call creates: it can't end before the commit, so its last member will do that.
         unblock_after_commit(gate for gate in gates if parse_gate_id(gate) not in new_batch_ids)
+
+    # Add the jobs to their batches.
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new_batch_ids:
             # Keep the batch from finishing until this transaction ends.

@@ -56,6 +56,7 @@ def unblock_at_gates(connection: Executor, gates: Mapping[str, int]) -> Unblocke
             cancelled, freed_gates = cancel_superseded(connection)
         if ids := [job.id for job in cancelled]:
             signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
+        # Check those gates too. 0 stands for the tenant that was served last, which isn't known.
         gates = {**dict.fromkeys(freed_gates, 0), **gates}
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
     groups = [gate for gate in gates if gate.startswith(GROUP)]

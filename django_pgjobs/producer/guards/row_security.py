@@ -14,7 +14,11 @@ from ...store.roles import read_tenant_setting, set_tenant_setting
 
 
 def find_tenant_setting(alias: str) -> str | None:
-    """Return the caller's ``app.tenant_id``, or None if it can't be read. Doesn't connect."""
+    """Return the caller's ``app.tenant_id``, without connecting.
+
+    It is empty if none is set, as when there is no connection yet. It is None if it can't be read,
+    as in a failed transaction.
+    """
     # Use the psycopg connection. Django's refuses queries once an exception has left an atomic
     # block.
     if (connection := connections[alias].connection) is None:
@@ -32,7 +36,7 @@ def find_tenant_settings() -> dict[str, str]:
 
 @contextmanager
 def reading_as(tenant: str | None, alias: str) -> Iterator[None]:
-    """Run the block's reads with a tenant setting, if there is one."""
+    """Run the block's reads with this ``app.tenant_id``. None leaves the setting as it is."""
     if tenant is None:
         yield
         return

@@ -104,4 +104,5 @@ def _report_secret(problem: str, name: str) -> None:
 
 @cache
 def _warn_once(problem: str, choices: str) -> None:
+    """Log a problem. ``choices`` says what the setting can do about it, such as "allow"."""
     logger.warning("%s Set PGJOBS['SECRETS'] to %s such values.", problem, choices)

@@ -16,12 +16,12 @@ from ...exceptions import JobNotFound, ShardUnavailable
 from .following import is_outage
 from .output import JobOutput
 
-#: The id of the last event.
+#: The id of the event that ends the stream for good, because the job has finished or is gone.
 END: Final = "end"
 
 
 def stream_events(outputs: Iterator[JobOutput]) -> Iterator[str]:
-    """Yield an event for each output of a follower."""
+    """Yield an event for each ``JobOutput`` that following a job yields."""
     try:
         yield from map(_format_event, outputs)
     except (JobNotFound, ShardUnavailable, Error) as error:

@@ -70,10 +70,12 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
         return None
     if get_settings().shards:
         check_transactions([alias], "message")
+    # The ciphertext of a message is bound to its job and tenant.
     owner = Owner(job_id, job.tenant_id)
     is_secret = job_may_have_secrets(job.job_name)
 
     def insert(stored_name: str) -> bool | None:
+        """Return whether the message was accepted, or None if the job has finished meanwhile."""
         payload = owner.encrypt(stored_name, text, encrypts=is_secret)
         return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
 

@@ -35,7 +35,8 @@ def check_for_hidden_duplicates(connection: BaseDatabaseWrapper, jobs: Sequence[
 def _check_markers(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], slots: list[int]
 ) -> None:
-    # Check all markers at once. That works unless an open transaction is writing one of them.
+    # probe_sharers() is the insert that collides with a marker. Run it for all markers at once.
+    # That works unless an open transaction is writing one of them.
     with suppress(ContendedKeyError), transaction.atomic(using=connection.alias):
         with without_waiting(connection):
             wait_for_keys(connection, partial(probe_sharers, slots=slots), jobs)

@@ -11,12 +11,17 @@ cases it may insert a job after all:
 
 The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
 
-``classify_self_enqueue`` tells the cases apart while the job's row is built. Later, the pipeline
-calls ``resolve_own_keys``, which finds out whether the keys really are the same.
+Three functions handle this, in this order:
 
-``job.key_policy`` is None unless the job uses ``unique_for``, ``debounce`` or ``replace``. Without
-those, a next run needs the setting ``UNIQUE_NEXT_RUN`` or ``using(allow_rerun=True)``. It then
-supersedes nothing, so the running job keeps its retries and steps.
+1. ``classify_self_enqueue`` tells the cases apart while the job's row is built.
+2. ``resolve_own_keys`` is the first stage of the pipeline. It asks the database whether the keys
+   really are the same, and then links the new job to the running one, or drops it.
+3. ``is_key_held_by_running_job`` tells inserting.py to insert a next run although its key is
+   taken. A job with ``debounce`` or ``replace`` doesn't need that, since those add a job anyway.
+
+A job has a *key policy* if it uses ``unique_for``, ``debounce`` or ``replace``. A job without one
+gets a next run only with the setting ``UNIQUE_NEXT_RUN``, or with ``using(allow_rerun=True)``.
+Such a next run supersedes nothing, so the running job keeps its retries and steps.
 """
 
 from __future__ import annotations
@@ -59,6 +64,7 @@ def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: Enque
     if running is None:
         return
     if options.allow_rerun:
+        # The caller accepts a loop, so no streak is counted.
         job.may_be_next_run = job.key_policy is None
         return
     origin = find_origin(running, definition)
@@ -69,9 +75,10 @@ def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: Enque
         # A signal receiver or an ORM method is enqueueing the job.
         job.may_repeat_caller = _may_loop(job, definition)
     elif _is_later_or_different(job, running, definition, options):
+        # The handler or one of its on_commit callbacks is asking for further work.
         job.may_be_next_run = job.key_policy is None and get_settings().unique_next_run
     elif origin is Origin.COMMIT_HOOK:
-        # It comes from an on_commit callback that is defined outside the handler.
+        # An on_commit callback from outside the handler is asking for the same work again.
         job.may_repeat_caller = _may_loop(job, definition)
 
 
@@ -112,21 +119,21 @@ def resolve_own_keys(connection: BaseDatabaseWrapper, requests: Sequence[Enqueue
     if definition is None:
         return
     contexts = {context.id: context for context in jobs_in_handler_call(running)}
-    matches = _match_running_jobs(connection, requests, definition, list(contexts))
-    for request, running_row in matches.items():
-        next_run = _linked_to_running_job(
-            request.job, running_row, contexts[running_row.id], definition
-        )
-        if next_run is None:
+    rows_by_request = _match_running_jobs(connection, requests, definition, list(contexts))
+    for request, running_row in rows_by_request.items():
+        context = contexts[running_row.id]
+        linked_job = _linked_to_running_job(request.job, running_row, context, definition)
+        if linked_job is None:
             request.resolve(running_row.id, "found")
             continue
-        request.job = next_run
-        if next_run.key_policy:
+        request.job = linked_job
+        if linked_job.key_policy:
+            # It has debounce or replace, so it is going to take the running job's place.
             rerun_state(running).replaced_ids.add(running_row.id)
 
 
 def jobs_in_handler_call(running: JobContext) -> Sequence[JobContext]:
-    """Return the jobs that share one call of a handler."""
+    """Return the running job, or all jobs of its chunk, which share one call of the handler."""
     return running.chunk if isinstance(running, ChunkedJob) else [running]
 
 
@@ -134,22 +141,26 @@ def _match_running_jobs(
     connection: BaseDatabaseWrapper,
     requests: Sequence[EnqueueRequest],
     definition: JobDefinition,
-    ids: list[int],
+    running_ids: list[int],
 ) -> dict[EnqueueRequest, SelfEnqueuingJob]:
-    """Map each request that has the key of a running job in ``ids`` to that job, in order."""
-    lookups = lookups_for_all_names(
+    """Map each request that has the key of a running job to that job's row, in order."""
+    candidates = [
         request
         for request in requests
         if request.job.job_name == definition.name and _may_add_run(request.job)
-    )
+    ]
+    # The running job may be stored under a former name, so look each key up under all names.
+    lookups = lookups_for_all_names(candidates)
     if not lookups:
         return {}
-    matches = match_keys(connection, [lookup.job for lookup in lookups], ids)
-    rows = read_own_jobs(connection, set(matches.values())) if matches else {}
+    ids_by_position = match_keys(connection, [lookup.job for lookup in lookups], running_ids)
+    if not ids_by_position:
+        return {}
+    rows_by_id = read_own_jobs(connection, set(ids_by_position.values()))
     return {
-        at_position(lookups, position).request: rows[job_id]
-        for position, job_id in sorted(matches.items())
-        if job_id in rows
+        at_position(lookups, position).request: rows_by_id[job_id]
+        for position, job_id in sorted(ids_by_position.items())
+        if job_id in rows_by_id
     }
 
 
@@ -164,7 +175,11 @@ def _may_add_run(job: NewJob) -> bool:
 def _linked_to_running_job(
     job: NewJob, running_row: SelfEnqueuingJob, running: JobContext, definition: JobDefinition
 ) -> NewJob | None:
-    """Return a job with its link to the running one, or None if it must not be written."""
+    """Return a copy of a job that is linked to the running one, or None to drop the job.
+
+    ``running_row`` and ``running`` describe the same job: as it is stored now, and as the handler
+    sees it. The link, and a rerun's streak, are stored in the new job's meta.
+    """
     meta = parse_meta(job.meta)
     if not running_row.is_cancelled:
         meta[PREVIOUS_RUN] = str(running_row.id)
@@ -194,10 +209,12 @@ def _next_streak(
     """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
     streak = streak_in(running._meta)
     requested_time = job.scheduled_at.timestamp() if job.scheduled_at else None
-    # A rerun for a new time counts as other work, so extend_streak() compares the requested time
-    # with that of the previous rerun, streak.at. The first rerun has no previous one. Count it as
-    # a repeat only if it asks for exactly the time that the running job was enqueued for. Any
-    # other time may be new: the running job may not have been enqueued for the saved row's time.
+    # A rerun for a new time counts as other work. So extend_streak() compares the requested time
+    # with streak.at, which is the time that the previous rerun asked for.
+    #
+    # The first rerun has no previous one. If it asks for exactly the time that the running job was
+    # enqueued for, set streak.at, so that it counts as a repeat. Any other time may be new: the
+    # running job may not have been enqueued for the time in the row that it has saved.
     running_job_times = {streak.enqueued_for, running_row.enqueued_for}
     if streak.at is None and requested_time in running_job_times:
         streak = replace(streak, at=requested_time)

@@ -3,20 +3,26 @@
 For example, ``remind.using(replace=True).enqueue(...)`` updates a reminder that is still waiting.
 If the reminder has started, then by default a new job is inserted, and supersedes the old one.
 duplicates.py makes those decisions. This module locks and writes the rows, in the four steps of
-``_insert_or_replace``. The terms are:
+``_insert_or_replace``, which unique.py gets from ``replacing_writer``. The terms are:
 
 - A *request* is one job of an enqueue. To *resolve* it is to set the job that it returns.
-- Its *duplicates* are the existing jobs with its key.
-- The *holder* is the duplicate that has the key in the unique index. Others only *share* the key.
+- Its *duplicates* are the existing jobs with its key. It has a *conflict* if one of them holds the
+  key, has started, or can take its arguments, so that a plain insert isn't enough.
+- The *holder* is the duplicate that has the key in the unique index. The index allows only one, so
+  any others store the key elsewhere. They *share* the key.
 - A key's *record* is a row that names its latest job, which supersedes the rest.
 
-Raising ``ContendedKeyError`` *starts over*: key_order.py rolls back and tries again, with fewer
-keys if there are several. To avoid deadlocks, only an enqueue with a single key may wait for most
-locks (``may_wait``). A larger one starts over instead. The locks of one key are taken in order:
+The duplicates are read first and locked later, so they may change in between. The enqueue then
+raises ``ContendedKeyError`` to *start over*: key_order.py rolls back and tries again, with fewer
+keys if there are several.
+
+Two rules prevent deadlocks. Only an enqueue with a single key may wait for most locks
+(``may_wait``), and a larger one starts over instead. And the locks of one key are taken in order:
 first its entry in the unique index and the rows of its duplicates, and last its record.
 
-A running duplicate is never locked, because it could not finish until the enqueue commits. So
-until then, it keeps the key in the unique index.
+A running duplicate is never locked, because it could not finish until the enqueue commits. So it
+remains the holder until then, and the new job shares the key. After the commit, the key moves to
+the new job.
 """
 
 from __future__ import annotations
@@ -25,7 +31,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -76,15 +82,18 @@ from .succession import take_over_from_superseded
 #: group may still block it, or it may start after a job that is added now.
 STARTS_WITHIN: Final = timedelta(seconds=1.5)
 
-#: Seconds between polls of a job that was just claimed.
-_PAUSE: Final = 0.01
+#: Seconds between reads of a job that was just claimed, and between tries to move a key.
+_POLL_SECONDS: Final = 0.01
 
 #: Tries to move a key after the commit, while its jobs are locked.
-_TRIES: Final = 10
+_TRIES_TO_MOVE_KEY: Final = 10
 
 
 def replacing_writer(connection: BaseDatabaseWrapper) -> Writer:
-    """Return the writer for one enqueue. It remembers what its earlier tries have seen."""
+    """Return the function that ``in_key_order`` calls for each try of one enqueue.
+
+    Its ``search`` and ``contended_keys`` remember what the earlier tries have seen.
+    """
     return partial(_insert_or_replace, search=DuplicateSearch(connection), contended_keys=set())
 
 
@@ -106,21 +115,16 @@ def _insert_or_replace(
     may_wait = len(requests) == 1
     replacing = [request for request in requests if request.job.key_policy]
 
-    # 1. Read the duplicates. A request can end up in both ``to_insert`` and ``conflicts``, as when
-    # a started duplicate only shares its key.
+    # 1. Read the duplicates. A request can be both in ``to_insert`` and in ``conflicts``. For
+    # example, a started duplicate that only shares the key leaves the key free, but must still be
+    # superseded.
     found = _find_once_none_is_claimed(search, replacing, may_wait=may_wait)
     to_insert = [
         request
         for request in requests
         if inserts_with_free_key(request.job, found.get(request, ()))
     ]
-    conflicts = {
-        request: duplicates for request, duplicates in found.items() if has_conflict(duplicates)
-    }
-    for request in requests:
-        # With if_missing="skip", step 4 sets the result even if there is no duplicate.
-        if not request.job.may_create:
-            conflicts.setdefault(request, ())
+    conflicts = _select_conflicts(requests, found)
 
     # 2. Insert the jobs whose keys are free.
     _wait_for_other_replaces(connection, replacing, set(to_insert), conflicts, contended_keys)
@@ -139,10 +143,8 @@ def _insert_or_replace(
         if request.job.key_policy
     ]
     write_records_of_new_jobs(connection, new_records, contended_keys)
-    inserted_ids = {request.handle.id for request in to_insert if request.handle.created}
     found_again = search.find(replacing, starts_within=STARTS_WITHIN)
-    if _comparable_states(found_again, inserted_ids) != _comparable_states(found, inserted_ids):
-        raise ContendedKeyError
+    _start_over_if_changed(found, found_again, inserted=to_insert)
 
     # 4. Update or supersede the duplicates, and record the latest job of each key.
     _change_duplicates(connection, conflicts)
@@ -166,7 +168,22 @@ def _find_once_none_is_claimed(
         if not may_wait:
             # With busy workers, there may never be a moment when none of many jobs is claimed.
             raise ContendedKeyError
-        time.sleep(_PAUSE)
+        time.sleep(_POLL_SECONDS)
+
+
+def _select_conflicts(
+    requests: Sequence[EnqueueRequest], found: DuplicatesByRequest
+) -> DuplicatesByRequest:
+    """Return the requests that step 4 has to handle, each with its duplicates."""
+    conflicts = {
+        request: duplicates for request, duplicates in found.items() if has_conflict(duplicates)
+    }
+    for request in requests:
+        # A job with if_missing="skip" is never inserted. Without a duplicate, it gets the outcome
+        # "missing" in step 4.
+        if not request.job.may_create:
+            conflicts.setdefault(request, ())
+    return conflicts
 
 
 # Step 2: wait for open transactions that may be adding a duplicate, and insert.
@@ -182,8 +199,10 @@ def _wait_for_other_replaces(
     """Wait for open replaces of the same keys, by briefly locking the keys' records."""
     jobs = []
     for request in replacing:
-        # No replace adds a job beside a holder that can take its arguments.
-        if holders(reusable(conflicts.get(request, ()))):
+        # If the holder can take new arguments, another replace would update it instead of adding a
+        # job, so there is no new job to wait for.
+        reusable_duplicates = reusable(conflicts.get(request, ()))
+        if holders(reusable_duplicates):
             continue
         # A free key is rarely contended. If it is, step 3 notices, and the next try waits here.
         if request in to_insert and key_gate(request.job) not in contended_keys:
@@ -249,60 +268,91 @@ def _locks_holder(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     return bool(holders(duplicates_to_change(job, duplicates)))
 
 
-def _comparable_states(
-    found: DuplicatesByRequest, ignored_ids: set[JobId]
-) -> set[tuple[JobId, str, bool]]:
-    """Return the facts about duplicates that must not change between the two reads."""
-    return {
-        (duplicate.id, duplicate.state, duplicate.holds_key)
-        for duplicates in found.values()
-        for duplicate in duplicates
-        if duplicate.id not in ignored_ids
-    }
+def _start_over_if_changed(
+    before: DuplicatesByRequest, after: DuplicatesByRequest, *, inserted: Sequence[EnqueueRequest]
+) -> None:
+    """Start over if a duplicate has appeared, gone or changed between two reads."""
+    # The second read also finds the jobs that step 2 has inserted.
+    own_ids = {request.handle.id for request in inserted if request.handle.created}
+
+    def summarize(found: DuplicatesByRequest) -> set[tuple[JobId, str, bool]]:
+        return {
+            (duplicate.id, duplicate.state, duplicate.holds_key)
+            for duplicates in found.values()
+            for duplicate in duplicates
+            if duplicate.id not in own_ids
+        }
+
+    if summarize(after) != summarize(before):
+        raise ContendedKeyError
 
 
 # Step 4: change the duplicates.
 
 
+@dataclass(slots=True)
+class _Changes:
+    """The writes of step 4. They are collected first, so that each kind is written together."""
+
+    #: The duplicates that haven't started, each with the job whose arguments it gets.
+    to_update: dict[JobId, NewJob] = field(default_factory=dict)
+    #: The locked duplicates that are superseded now.
+    to_supersede: list[Duplicate] = field(default_factory=list)
+    #: The running duplicates. They must not be locked, so they are marked only after the commit.
+    running_ids: list[JobId] = field(default_factory=list)
+    #: The requests whose jobs are inserted although their keys have holders.
+    to_add: list[EnqueueRequest] = field(default_factory=list)
+
+
 def _change_duplicates(connection: BaseDatabaseWrapper, conflicts: DuplicatesByRequest) -> None:
     """Update the duplicates that haven't started, and apply ``if_started`` to the others."""
-    to_update: dict[JobId, NewJob] = {}
-    to_supersede: list[Duplicate] = []
-    to_add: list[EnqueueRequest] = []
-    running_ids: list[JobId] = []
+    changes = _Changes()
     for request, duplicates in conflicts.items():
-        job = request.job
-        # Change nothing if if_started protects a duplicate, or if if_missing="skip" finds no job
-        # to update.
-        protected = protected_duplicates(job, duplicates)
-        is_missing = not job.may_create and not not_started(duplicates)
-        if protected or is_missing:
-            request.result = _result_without_change(job, protected)
-            continue
-        to_update |= {duplicate.id: job for duplicate in not_started(duplicates)}
-        to_supersede += [
-            duplicate
-            for duplicate in duplicates_to_change(job, duplicates)
-            if duplicate.id not in to_update
-        ]
-        if supersedes_duplicates(job, duplicates):
-            running_ids += [duplicate.id for duplicate in duplicates if duplicate.state == RUNNING]
-        if not inserts_new_job(job, duplicates):
-            updated = reusable(duplicates) or not_started(duplicates)
-            request.resolve(updated[0].id, "replaced")
-        elif holders(duplicates):
-            # Without a holder, the key was free, and step 2 has inserted the job.
-            to_add.append(request)
+        _plan_changes(changes, request, duplicates)
 
-    if to_update:
-        replace_arguments(connection, to_update)
-    _supersede(connection, to_supersede)
-    _add_beside_holders(connection, to_add, conflicts)
-    # Running duplicates must not be locked, so they are marked only after the commit.
-    if running_ids:
+    if changes.to_update:
+        replace_arguments(connection, changes.to_update)
+    _supersede(connection, changes.to_supersede)
+    _add_beside_holders(connection, changes.to_add, conflicts)
+    if running_ids := changes.running_ids:
         transaction.on_commit(
             lambda: mark_superseded(connection, running_ids), using=connection.alias, robust=True
         )
+
+
+def _plan_changes(
+    changes: _Changes, request: EnqueueRequest, duplicates: Sequence[Duplicate]
+) -> None:
+    """Add the writes of one request to ``changes``. Resolve it unless it inserts a job."""
+    job = request.job
+    updatable = not_started(duplicates)
+
+    # Change nothing if if_started protects a started duplicate, or if if_missing="skip" finds no
+    # job to update.
+    protected = protected_duplicates(job, duplicates)
+    is_missing = not job.may_create and not updatable
+    if protected or is_missing:
+        request.result = _result_without_change(job, protected)
+        return
+
+    # Decide what becomes of the duplicates.
+    for duplicate in updatable:
+        changes.to_update[duplicate.id] = job
+    for duplicate in duplicates_to_change(job, duplicates):
+        if duplicate.id not in changes.to_update:
+            changes.to_supersede.append(duplicate)
+    if supersedes_duplicates(job, duplicates):
+        running = [duplicate for duplicate in duplicates if duplicate.state == RUNNING]
+        changes.running_ids += [duplicate.id for duplicate in running]
+
+    # Decide what becomes of the new job.
+    if not inserts_new_job(job, duplicates):
+        # Return an updated duplicate, preferably one that doesn't wait for a started one.
+        candidates = reusable(duplicates) or updatable
+        request.resolve(candidates[0].id, "replaced")
+    elif holders(duplicates):
+        changes.to_add.append(request)
+    # Otherwise the key was free, and step 2 has inserted the job.
 
 
 def _result_without_change(job: NewJob, protected: Sequence[Duplicate]) -> EnqueuedJob:
@@ -329,7 +379,7 @@ def replace_arguments(connection: BaseDatabaseWrapper, changes: Mapping[JobId, N
 def _supersede(connection: BaseDatabaseWrapper, locked: Sequence[Duplicate]) -> None:
     """Take the keys from locked duplicates, and have them cancelled after the commit."""
     if locked:
-        supersede_jobs(connection, [other.id for other in locked])
+        supersede_jobs(connection, [duplicate.id for duplicate in locked])
         unblock_after_commit([SUPERSEDED])
 
 
@@ -340,7 +390,8 @@ def _add_beside_holders(
 ) -> None:
     """Insert jobs whose keys had a holder.
 
-    If the holder keeps the key in the unique index, the new job shares the key until the commit.
+    Usually ``_supersede`` has just freed the key. But a holder that is running, or that waits for
+    a started duplicate, still has it. The new job then shares the key until the commit.
     """
     # Insert copies of the requests, because a retry after a rollback needs the unchanged jobs.
     copies = {}
@@ -367,7 +418,10 @@ def _record_latest_jobs(
     already_recorded: set[EnqueueRequest],
     may_wait: bool,
 ) -> None:
-    """Record the jobs that supersede their duplicates, and apply ``FULL_REPLACE`` to those."""
+    """Write the records of the jobs that supersede their duplicates, and apply ``FULL_REPLACE``.
+
+    ``already_recorded`` has the requests whose records step 3 has written.
+    """
     superseding = [
         request for request in conflicts if supersedes_duplicates(request.job, conflicts[request])
     ]
@@ -387,15 +441,16 @@ def _record_latest_jobs(
 
 
 def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None:
-    """Move a key in the unique index to the latest job, where ``pgjobs_enqueue()`` looks for it.
+    """After the commit, move the key that ``job`` shares into the unique index.
 
-    If the running job has finished meanwhile, an enqueue that couldn't see the uncommitted job may
-    have taken the key. Its job is superseded too.
+    The SQL function ``pgjobs_enqueue()`` looks for it there. If the running holder has finished
+    meanwhile, an enqueue that couldn't see our uncommitted job may have taken the key. Its job is
+    superseded too.
     """
     job_with_indexed_key = replace(job, id=None, idempotency_key=job.shared_key)
 
     def take_key() -> None:
-        for _ in range(_TRIES):
+        for _ in range(_TRIES_TO_MOVE_KEY):
             with (
                 on_shard(connection.alias),
                 suppress(IntegrityError, ContendedKeyError),
@@ -405,7 +460,7 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
                     return
             # A job or the key was locked. Wait for the other transaction, and try again.
             wait_for_keys(connection, enqueue_jobs, [job_with_indexed_key])
-            time.sleep(_PAUSE)
+            time.sleep(_POLL_SECONDS)
 
     transaction.on_commit(take_key, using=connection.alias, robust=True)
 

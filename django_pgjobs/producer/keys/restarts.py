@@ -54,6 +54,7 @@ def free_unneeded_successor_key(
             _lock_holder(connection, request.handle.id, may_wait=may_wait)
             give_up_keys(connection, [request.handle.id])
             clear_results([request])
+            # This is the only request, or _lock_holder() would have raised.
             return [request]
     return []
 
@@ -72,9 +73,14 @@ def prepare_successor(
         is_being_cancelled = state in {HolderState.BEING_CANCELLED, HolderState.SUPERSEDED}
         if is_being_cancelled and _may_become_successor(connection, job, holder_id):
             _lock_holder(connection, holder_id, may_wait=may_wait)
+            # From here on, this is the only request, or _lock_holder() would have raised.
+            # Take the key out of the unique index. Unlike after give_up_keys(), an enqueue can
+            # still find the holder by it, in case the successor is cancelled first.
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
-            # A superseded holder's outcome doesn't count, so the new job needn't wait for it.
-            return _as_successor(job, holder_id) if state is HolderState.BEING_CANCELLED else job
+            if state is HolderState.SUPERSEDED:
+                # The holder's outcome doesn't count, so the new job needn't wait for it.
+                return job
+            return _as_successor(job, holder_id)
     return None
 
 
@@ -95,6 +101,7 @@ def _read_holder_states(
     holders = {
         request: request.handle.id for request in requests if request.needs_cancellation_check
     }
+    # An "outgoing" holder is one of those two kinds. The statement leaves out all others.
     states = read_outgoing(connection, set(holders.values()))
     return {request: states[job_id] for request, job_id in holders.items() if job_id in states}
 
@@ -112,6 +119,7 @@ def _may_become_successor(connection: Executor, job: NewJob, holder_id: JobId) -
     # A job can have only one condition on each parent, so the holder must not be a parent already,
     # either directly or by counting toward a parent batch.
     parent_ids = {dependency.parent_id for dependency in job.dependencies}
+    # A batch's "outsiders" are existing jobs that it waits for in place of duplicate members.
     batches = read_outsiders(connection, parent_ids) if parent_ids else []
     counts_toward_parent_batch = any(holder_id in batch.job_ids for batch in batches)
     return holder_id not in parent_ids and not counts_toward_parent_batch
@@ -124,10 +132,12 @@ def _lock_holder(connection: Executor, holder_id: JobId, *, may_wait: bool) -> N
 
 
 def _as_successor(job: NewJob, predecessor_id: JobId) -> NewJob:
+    # A job can wait only for a lower id. If its own was reserved earlier than that, it gets a new
+    # one at the insert.
+    has_usable_id = job.id and job.id > predecessor_id
     return replace(
         job,
-        # A job can wait only for a lower id, and this one may have been reserved long ago.
-        id=job.id if job.id and job.id > predecessor_id else None,
+        id=job.id if has_usable_id else None,
         dependencies=(*job.dependencies, failure_dependency(predecessor_id)),
         meta=meta_with_predecessor(job.meta, predecessor_id),
     )

@@ -70,7 +70,8 @@ def take_over_from_superseded(
     # Skip a parent that itself waits for one of the duplicates. It is going to wait for the
     # successor, so the successor can't also wait for it.
     unfinished_ids = [duplicate.id for duplicate in in_progress(duplicates)]
-    parent_ids -= set(find_followers(connection, parent_ids, [*unfinished_ids, successor.id]))
+    waiting_parent_ids = find_followers(connection, parent_ids, [*unfinished_ids, successor.id])
+    parent_ids -= set(waiting_parent_ids)
     gates = inherit_parents(connection, successor.id, started_ids, parent_ids)
     unblock_after_commit(gates)
 

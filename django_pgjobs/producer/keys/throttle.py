@@ -1,12 +1,19 @@
 """Throttle (``unique_for``): one job in a period for each key, even if that job has finished.
 
-The first enqueue *takes* the unique key for its period, with a row in ``job_keys``. That row names
-the key's *holder*: the job that later enqueues get instead of a new one. A holder loses the key
-early if it ends up dead or cancelled.
+The first enqueue *takes* the unique key for its period, with a row in ``job_keys``, and inserts
+its job. That job is the key's *holder*, which later enqueues get instead of a new job. A holder
+stops counting before the period is over in three cases:
 
-A *request* is one job of an enqueue, and is *resolved* once it has the job to return. A
-*reservation* is a request that only takes its key. It stands for a new batch's callback, which is
-inserted after the batch's members. To avoid deadlocks, it must take its key in order with theirs.
+- It has ended up dead or cancelled.
+- It is a *child*, which is a job that a workflow has enqueued, and is about to be cancelled with
+  that workflow.
+- It is an *unneeded successor*: it was to run in place of a job that was being cancelled, but that
+  job has completed after all (restarts.py).
+
+unique.py calls ``enqueue_throttled`` with *requests*. Each is one job of an enqueue, and is
+*resolved* once it has the job to return. A *reservation* is a request that takes its key but
+inserts nothing. It stands for a new batch's callback, which is inserted after the batch's members,
+but must take its key in order with theirs to avoid deadlocks.
 """
 
 from __future__ import annotations
@@ -31,9 +38,10 @@ from .restarts import free_unneeded_successor_key
 from .succession import free_keys_of_cancelled_children
 
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
-_MARGIN: Final = timedelta(days=1)
+_HISTORY_MARGIN: Final = timedelta(days=1)
 
-#: The holder of a key that this transaction has taken for a job that it has yet to insert.
+#: Stands in for the id of the holder, if this transaction has taken a key for a job that it has
+#: yet to insert.
 RESERVED: Final = JobId(0)
 
 
@@ -42,40 +50,52 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
 
     Needs an open transaction. The requests' keys must be distinct.
     """
-    in_key_order(connection, requests, partial(_write, ignored_holder_ids=[RESERVED]))
+    # A reserved key counts as free, so that the callback that has reserved it can take it.
+    ignored_holder_ids = [RESERVED]
+    write = partial(_try_enqueue, ignored_holder_ids=ignored_holder_ids)
+    in_key_order(connection, requests, write)
 
 
-def _write(
+def _try_enqueue(
     connection: BaseDatabaseWrapper,
     requests: Sequence[EnqueueRequest],
     ignored_holder_ids: list[JobId],
 ) -> None:
     """Resolve the requests, or raise ContendedKeyError so that ``in_key_order`` tries again.
 
-    The keys of ``ignored_holder_ids`` count as free. That list is kept between the tries.
+    The keys that the jobs in ``ignored_holder_ids`` hold count as free. Each try may add to that
+    list, and the next try gets the same list.
     """
     may_wait = len(requests) == 1
-    to_protect = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
-    # A holder may have been enqueued to run in place of a job that was being cancelled
-    # (restarts.py). If that job has completed after all, free the holder's key and look again.
+
+    # 1. Take the free keys, and resolve the other requests with their holders. If a holder is an
+    # unneeded successor, free its key and look again.
+    with_child_holders = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
     while free_unneeded_successor_key(connection, requests, may_wait=may_wait):
-        to_protect = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
-    # A reservation can't rely on a holder that may be about to be cancelled, so it forgets that
-    # holder. The enqueue that inserts the callback later checks it again.
-    uncertain = [request for request in requests if request.needs_cancellation_check]
-    clear_results(_reservations(uncertain))
-    # If the holder is being cancelled, insert the job, to run unless the holder completes after
-    # all. For that reason, its period begins only when it starts.
+        with_child_holders = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
+
+    # 2. Deal with the holders that may be about to be cancelled. A reservation forgets such a
+    # holder, which is checked again when the callback is inserted.
+    with_uncertain_holders = [request for request in requests if request.needs_cancellation_check]
+    clear_results(_reservations(with_uncertain_holders))
+    # Any other job is inserted as a successor, which runs unless the holder completes after all.
+    # Because it may not run, its period begins only when it starts. This succeeds only for a
+    # single request, so nothing is left to do.
     if insert_successor(connection, requests, may_wait=may_wait):
         return
-    # This enqueue now depends on the holders, so they must not be cancelled with their workflows.
-    protect_returned_jobs(connection, [request for request in to_protect if request.result])
+
+    # 3. The caller now relies on the holders, so they must not be cancelled with their workflows.
+    protect_returned_jobs(
+        connection, [request for request in with_child_holders if request.result]
+    )
+
+    # 4. Insert the jobs whose keys were free, except for reservations.
     for request in _reservations(unresolved(requests)):
         request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
-    if free := unresolved(requests):
-        insert_or_find(connection, free)
-        # Write the new jobs' ids to the keys that were taken for them.
-        keep_keys(connection, job_rows(free), [request.handle.id for request in free])
+    if to_insert := unresolved(requests):
+        insert_or_find(connection, to_insert)
+        # The keys were taken before the jobs had ids, so write the ids now.
+        keep_keys(connection, job_rows(to_insert), [request.handle.id for request in to_insert])
 
 
 def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
@@ -87,50 +107,54 @@ def _take_keys_or_find_holders(
     requests: Sequence[EnqueueRequest],
     ignored_holder_ids: list[JobId],
 ) -> list[EnqueueRequest]:
-    """Resolve the duplicates, and take the other keys.
+    """Resolve the requests whose keys have holders, and take the other keys.
 
-    Returns the requests whose holders may be children of a workflow. Those holders have to be
-    protected from being cancelled with it.
+    Returns the requests whose holders may be children of a workflow.
     """
     find_holders_of_renamed(connection, requests)
-    to_protect = [request for request in requests if request.result is not None]
+    # The lookup for renamed jobs doesn't tell whether a holder is a child, so assume that it is.
+    with_child_holders = [request for request in requests if request.result is not None]
     if not (remaining := unresolved(requests)):
-        return to_protect
+        return with_child_holders
     jobs = job_rows(remaining)
     holders = _take_keys(connection, jobs, ignored_holder_ids)
     warn_if_run_skipped(jobs, holders)
     for holder in holders:
         request = at_position(remaining, holder.position)
+        # job_id is None if the key was free, and this call has taken it.
         if holder.job_id is not None:
             request.resolve(
                 holder.job_id, "found", needs_cancellation_check=holder.may_be_outgoing
             )
         if holder.is_child:
-            to_protect.append(request)
-    return to_protect
+            with_child_holders.append(request)
+    return with_child_holders
 
 
 def _take_keys(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], ignored_holder_ids: list[JobId]
 ) -> Sequence[KeyHolder]:
-    """Take the free keys, and return the holder of each key.
+    """Take the free keys, and return a ``KeyHolder`` for every key, even for those.
 
-    Holders that no longer count are added to ``ignored_holder_ids``, for the next try.
+    Raises:
+        ContendedKeyError: a holder no longer counts, or another session has taken a key meanwhile.
+            Dead and cancelled holders are first added to ``ignored_holder_ids``, for the next try.
     """
     holders = take_keys(connection, jobs, released=ignored_holder_ids)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
     # Free the keys of holders that are about to be cancelled with their workflows.
-    if freed_ids := free_keys_of_cancelled_children(
-        connection, child_ids, may_wait=len(jobs) == 1
-    ):
+    freed_ids = free_keys_of_cancelled_children(connection, child_ids, may_wait=len(jobs) == 1)
+    if freed_ids:
         if len(jobs) > 1:
+            # Going back to a key while holding later ones could deadlock.
             raise ContendedKeyError
         holders = take_keys(connection, jobs, released=ignored_holder_ids + freed_ids)
     # A dead or cancelled job must not keep a new one from trying.
-    unsuccessful = _unsuccessful_holders(connection, holders)
-    ignored_holder_ids += unsuccessful
-    # Try again if a holder no longer counts, or if a key's holder wasn't found.
-    if unsuccessful or len(holders) < len(jobs):
+    unsuccessful_ids = _unsuccessful_holders(connection, holders)
+    ignored_holder_ids.extend(unsuccessful_ids)
+    # The statement leaves out a key that another session has taken while it ran.
+    is_key_missing = len(holders) < len(jobs)
+    if unsuccessful_ids or is_key_missing:
         raise ContendedKeyError
     return holders
 
@@ -140,10 +164,12 @@ def _unsuccessful_holders(
 ) -> list[JobId]:
     """Return the finished jobs that did not succeed, or are no longer in the history."""
     # Only a finished holder has taken_at, which is when it was enqueued.
-    finished = {
+    enqueue_times = {
         holder.job_id: holder.taken_at for holder in holders if holder.job_id and holder.taken_at
     }
-    if not finished:
+    if not enqueue_times:
         return []
-    succeeded = find_successes(connection, [*finished], since=min(finished.values()) - _MARGIN)
-    return [job_id for job_id in finished if job_id not in succeeded]
+    finished_ids = list(enqueue_times)
+    since = min(enqueue_times.values()) - _HISTORY_MARGIN
+    succeeded_ids = find_successes(connection, finished_ids, since=since)
+    return [job_id for job_id in finished_ids if job_id not in succeeded_ids]

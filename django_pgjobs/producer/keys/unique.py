@@ -49,6 +49,7 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
     job.key_policy = definition.key_policy
     if options.dependencies:
+        # An explicit idempotency_key is kept as it is, whatever the job waits for.
         if not options.idempotency_key:
             _add_parents_to_key(job, job.dependencies)
         elif job.is_debounced:
@@ -107,6 +108,7 @@ def as_batch_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int])
     """
     if not job.may_create:
         raise InvalidOption(f"{job.job_name} has if_missing='skip', so it can't be a callback.")
+    # Debounce sets ``replaces`` too, but only using(replace=True) sets it without ``postpones``.
     if job.key_policy and job.key_policy.replaces and not job.key_policy.postpones:
         warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
     passed_options = job.given or ()
@@ -129,13 +131,15 @@ def _add_parents_to_key(job: NewJob, parents: Sequence[Dependency]) -> None:
     Any other job might run too early for it, or be cancelled by a parent that it doesn't have.
     """
     if job.is_debounced:
+        # Debounce doesn't apply to a job that waits for others, so it is an ordinary job.
         job.idempotency_key = None
         job.key_policy = None
         return
     if is_throttled(job, parents):
+        # With unique_for, it keeps its plain key.
         return
-    if is_throttled(job):
-        # It has unique_for, but waits for a failure.
+    is_fallback_with_unique_for = is_throttled(job)
+    if is_fallback_with_unique_for:
         logger.warning(
             "unique_for is not applied to %s as a fallback, because one that is never needed "
             "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
