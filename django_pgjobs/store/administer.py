@@ -141,7 +141,14 @@ def cancel_jobs(
     unneeded: Sequence[JobId] = (),
     causes: Mapping[JobId, Cause] | None = None,
 ) -> list[CancelledJob]:
-    """Cancel jobs, with one reason for all or one for each."""
+    """Cancel jobs, or request the cancellation of those that are running. Return both kinds.
+
+    Args:
+        reason: the message to store: one for all jobs, or one for each.
+        error_class: None for a manual cancellation.
+        unneeded: those of the jobs whose cancellation doesn't count as a failure.
+        causes: the cause for each job. Defaults to a manual cancellation.
+    """
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
     ordered_causes = [causes[job_id] if causes else Cause() for job_id in ids]
     params = {
@@ -150,7 +157,6 @@ def cancel_jobs(
         "end_reasons": [cause.end_reason.value for cause in ordered_causes],
         "cause_ids": [cause.id for cause in ordered_causes],
         "error_class": error_class,
-        # Those of the jobs whose cancellation doesn't count as a failure.
         "unneeded": list(unneeded),
     }
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
@@ -168,7 +174,7 @@ def keep_cancelled(
 def reschedule_jobs(
     connection: Executor, ids: Sequence[JobId], *, at: datetime | None, delay: timedelta | None
 ) -> list[RescheduledJob]:
-    """Change when waiting jobs run."""
+    """Make jobs that aren't running due ``at`` a time, after a ``delay``, or with neither now."""
     params = {"ids": list(ids), "scheduled_at": at, "delay": delay}
     return fetch_rows(connection, "administer/reschedule_jobs", params, RescheduledJob)
 
@@ -211,7 +217,11 @@ def expire_leases(
     interval: timedelta,
     lease: timedelta,
 ) -> list[JobId]:
-    """Expire an unresponsive worker's leases now."""
+    """Expire an unresponsive worker's leases now.
+
+    ``unresponsive_after`` is the time without a heartbeat that makes it so. ``interval`` is the
+    time between heartbeats, and ``lease`` is the duration of a lease. Return the ids of its jobs.
+    """
     params = {
         "worker_id": worker_id,
         "unresponsive_after": unresponsive_after,
@@ -248,7 +258,7 @@ def find_unfinished_jobs(
 def count_unfinished_jobs(
     connection: Executor, *, limit: int, samples: int, **filters: Unpack[FilterParams]
 ) -> CountedJobs:
-    """Count the unfinished jobs that match."""
+    """Count the matching unfinished jobs up to ``limit``, and return ``samples`` of their ids."""
     params = {"limit": limit, "samples": samples, **filters}
     return fetch_row(connection, "administer/count_unfinished_jobs", params, CountedJobs)
 

@@ -2,7 +2,7 @@
 
 A worker is *saturated* when its pools have no room for an ordinary claim. It may still have room
 for jobs with certain names. So it lists the next pending job of each name, and then claims only
-the names that it can run. ``walked`` is the most tenants that the listing visits in each queue.
+the names that it can run.
 """
 
 from __future__ import annotations
@@ -47,7 +47,13 @@ class Pick:
 def list_next_jobs(
     connection: Executor, after_tenants: Mapping[str, int], *, walked: int, default_weight: int
 ) -> list[NextJob]:
-    """Return the next jobs of the queues in ``after_tenants``."""
+    """Return the first pending job of each name, for some tenants of each queue.
+
+    Args:
+        after_tenants: maps each queue to the id of the tenant after which its listing starts.
+        walked: the most tenants to visit in each queue.
+        default_weight: the weight of a tenant that has no settings.
+    """
     if not after_tenants:
         return []
     params = {
@@ -67,7 +73,7 @@ def claim_jobs_by_name(
     worker_id: WorkerId,
     lease: timedelta,
 ) -> list[ClaimedJob]:
-    """Start attempts on jobs of certain names."""
+    """Claim the jobs that ``picks`` describe, and return them, most urgent first."""
     params = {
         "queue": queue,
         "picks": json.dumps([asdict(pick) for pick in picks]),

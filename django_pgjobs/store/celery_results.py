@@ -1,4 +1,8 @@
-"""The results of Celery tasks, and the chords that are waiting for their members."""
+"""The results of Celery tasks, and the chords that are waiting for their members.
+
+A ``key`` is Celery's key of a task or a group. A chord is identified by the ``group_id`` of its
+header. ``kept`` is how long a row is kept from now, and None means forever.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ def read_results(connection: Executor, keys: Sequence[str]) -> dict[str, bytes]:
 def save_result(
     connection: Executor, key: str, result: bytes, *, is_success: bool, kept: timedelta | None
 ) -> None:
-    """Store a result, unless it replaces a success."""
+    """Store a result, unless the task already has a successful one."""
     params = {"key": key, "result": result, "is_success": is_success, "kept": kept}
     execute(connection, "celery_results/save_result", params)
 
@@ -50,7 +54,7 @@ def prune_results(connection: Executor, *, limit: int) -> int:
 def lock_chord(
     connection: Executor, group_id: str, *, kept: timedelta | None, size: int | None = None
 ) -> None:
-    """Create or lock a chord."""
+    """Create or lock a chord. ``size`` sets its number of members, unless it is None."""
     params = {"group_id": group_id, "size": size, "kept": kept}
     execute(connection, "celery_results/lock_chord", params)
 

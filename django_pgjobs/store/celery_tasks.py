@@ -80,7 +80,11 @@ def prune_revocations(connection: Executor, *, limit: int) -> None:
 def find_sent_task(
     connection: Executor, task_id: str, job: NewJob, *, after_id: int, within: timedelta
 ) -> bool:
-    """Return whether a task's job was committed, for a send whose response was lost."""
+    """Return whether a task's job was committed, for a send whose response was lost.
+
+    ``within`` is the longest time since the send began. ``after_id`` is the sender's own job,
+    which may have the same task id, or 0.
+    """
     task = {"task_id": task_id, "job_name": job.job_name, "queue": job.queue}
     params = {**task, "after_id": after_id, "within": within}
     return bool(run(connection, "celery_tasks/find_sent_task", params))

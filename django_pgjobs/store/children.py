@@ -31,7 +31,10 @@ class CancellationToForward:
 def request_cancellation(
     connection: Executor, ids: Iterable[int], *, token: str, tenants: Collection[int] | None
 ) -> None:
-    """Store a request to cancel the children of these workflows, including later ones."""
+    """Store a request to cancel the children of these workflows, including later ones.
+
+    It applies to the jobs of ``tenants``, or with None to all.
+    """
     params = {
         "ids": bigints(ids),
         "token": token,
@@ -52,7 +55,10 @@ def add_forwards(
 def list_forwards(
     connection: Executor, *, limit: int, successor_id: int | None = None
 ) -> list[CancellationToForward]:
-    """Return the cancellation requests that have yet to be forwarded to the other shards."""
+    """Return the cancellation requests that have yet to be forwarded to the other shards.
+
+    With ``successor_id``, return only those for the workflows that this job has superseded.
+    """
     params = {"successor_id": successor_id, "limit": limit}
     return fetch_rows(connection, "children/list_forwards", params, CancellationToForward)
 
@@ -110,7 +116,10 @@ def is_withdrawn(connection: Executor, job_id: int) -> bool:
 def schedule_sweeps(
     connection: Executor, ids: Iterable[JobId] = (), *, delay: timedelta = timedelta(0)
 ) -> None:
-    """Have maintenance look for children that were enqueued after a workflow was cancelled."""
+    """Have maintenance look for children that were enqueued after a workflow was cancelled.
+
+    It looks after ``delay``, and again when the running attempts of the jobs in ``ids`` end.
+    """
     execute(connection, "children/schedule_sweeps", {"ids": bigints(ids), "delay": delay})
 
 

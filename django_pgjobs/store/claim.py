@@ -66,7 +66,7 @@ class Claim:
 
     @property
     def has_room(self) -> bool:
-        """True if any walked tenant may start a job."""
+        """Whether any walked tenant may start a job. ``mean_weight`` is taken over only those."""
         return self.mean_weight is not None
 
 
@@ -126,23 +126,29 @@ def claim_jobs(
     first_takes_all: bool = False,
     now: datetime | None = None,
 ) -> Claim:
-    """Start attempts on pending jobs of ``queue``, fairly."""
+    """Claim up to ``limit`` pending jobs of ``queue``, shared fairly among its tenants.
+
+    Args:
+        after_tenant: the walk starts after this tenant. This, ``carry`` and ``mean_weight`` come
+            from earlier claims: see ``Claim``.
+        offset: where the rounding of shares starts, from 0 to 1. Varying it makes them even out.
+        default_weight: the weight of a tenant that has no settings.
+        slot_use: JSON with the pool and chunk size of each job name that doesn't take one thread.
+        first_takes_all: the first tenant may take the whole claim, whatever the weights.
+        now: only tests pass it, in place of the server's clock.
+    """
     params = {
         "queue": queue,
         "worker_id": worker_id,
         "limit": limit,
         "walked": tenants_walked(limit),
         "lease": lease,
-        # The next three come from earlier claims. See ``Claim``.
         "after_tenant": after_tenant,
         "carry": carry,
         "mean_weight": mean_weight or default_weight,
-        # Where the rounding of shares starts, from 0 to 1. Varying it makes them even out.
         "offset": offset,
         "default_weight": default_weight,
-        # JSON with the pool and chunk size of each job name that doesn't take one thread.
         "slot_use": slot_use,
-        # Whether the first tenant may take the whole claim, whatever the weights.
         "first_takes_all": first_takes_all,
         "now": now,
     }
@@ -163,11 +169,14 @@ def claim_jobs_of_tenant(
     only_alone: bool = False,
     now: datetime | None = None,
 ) -> Claim:
-    """Start attempts on jobs of one tenant."""
+    """Claim up to ``limit`` jobs of one tenant, without a walk over the others.
+
+    The tenant is usually the only one that had work at the previous claim. With ``only_alone``,
+    nothing is claimed if another tenant has pending jobs too.
+    """
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
-        # Whether to claim nothing if another tenant has pending jobs too.
         "only_alone": only_alone,
         "worker_id": worker_id,
         "limit": limit,
@@ -235,13 +244,13 @@ def check_samples(connection: Executor, ids: Collection[JobId]) -> list[str]:
 def find_orphaned_claims(
     connection: Executor, *, worker_id: WorkerId, fence_tokens: Sequence[FenceToken], limit: int
 ) -> list[OrphanedClaim]:
-    """Return attempts unknown to their own worker."""
+    """Return a worker's running attempts, except for those in ``fence_tokens``, which it knows."""
     params = {"worker_id": worker_id, "fence_tokens": list(fence_tokens), "limit": limit}
     return fetch_rows(connection, "claim/find_orphaned_claims", params, OrphanedClaim)
 
 
 def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
-    """Return whether any job could run now."""
+    """Return whether any job of these queues, or with None of any queue, could run now."""
     return bool(fetch_value(connection, "claim/find_work_left", {"queues": queues}))
 
 
@@ -281,13 +290,17 @@ def list_queues_of_others(
     queues: Sequence[str],
     lost_after: timedelta,
 ) -> list[str]:
-    """Return the queues, served only by other workers, where these tenants have pending jobs."""
+    """Return the queues, served only by other workers, where these tenants have pending jobs.
+
+    ``queues`` are those of the calling worker. A worker without a heartbeat for ``lost_after``
+    doesn't count.
+    """
     params = {"tenant_ids": list(tenant_ids), "queues": list(queues), "lost_after": lost_after}
     return fetch_values(connection, "claim/list_queues_of_others", params)
 
 
 def wake_idle_workers(connection: Executor, queues: Sequence[str], *, count: int) -> list[str]:
-    """Notify idle workers of queues that have work."""
+    """Notify up to ``count`` idle workers of each queue with work. Return their channels."""
     params = {"queues": list(queues), "count": count}
     return fetch_values(connection, "claim/wake_idle_workers", params)
 

@@ -133,8 +133,7 @@ def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
-    """Write a job that ``is_plain``."""
-    # A plain job has no priority, start time, expiry, key or group.
+    """Write a job that ``is_plain``: it has no priority, start time, expiry, key or group."""
     (row,) = run(connection, "enqueue/enqueue_plain_job", job_params(job))
     return InsertedJob(*row)
 
@@ -142,7 +141,7 @@ def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
 def enqueue_job_and_wake(
     connection: Executor, job: NewJob, *, count: int = 1
 ) -> tuple[InsertedJob | None, int | None]:
-    """Write one job, and notify idle workers.
+    """Write one job, and notify up to ``count`` idle workers.
 
     Return the job, or None if its key is taken, and how many workers were notified, or None if the
     statement didn't look for any.
@@ -156,6 +155,7 @@ def enqueue_job_and_wake(
 def job_params(job: NewJob) -> dict[str, Any]:
     """Return a job as the parameters of a statement that writes it."""
     params = {name: getattr(job, name) for name in WRITTEN}
+    # This is None for a job without a key.
     params["key_gate"] = job.idempotency_key and key_gate(job)
     return params
 
@@ -163,7 +163,11 @@ def job_params(job: NewJob) -> dict[str, Any]:
 def enqueue_jobs(
     connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId | None] | None = None
 ) -> list[WrittenJob]:
-    """Write many jobs in one statement."""
+    """Write many jobs in one statement.
+
+    A job whose key is taken is skipped, and isn't in the result. ``ids`` come from
+    ``reserve_ids``, if the caller has already assigned them.
+    """
     params = {
         "ids": None if ids is None else list(ids),
         **{f"{name}_array": list(map(attrgetter(name), jobs)) for name in WRITTEN},
@@ -193,7 +197,7 @@ def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:
 
 
 def wake_workers(connection: Executor, *, queue: str, count: int) -> int:
-    """Notify some idle workers at commit, return how many."""
+    """Notify up to ``count`` idle workers of a queue at the commit, and return how many."""
     params = {"queue": queue, "count": count}
     return int(fetch_value(connection, "enqueue/wake_workers", params))
 

@@ -200,7 +200,7 @@ def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -
 
 
 def find_committed_jobs(connection: Executor, *, limit: int) -> list[tuple[Any, ...]]:
-    """Return the attempts that have a receipt."""
+    """Return the job id, fencing token and worker id of each attempt that has a receipt."""
     return run(connection, "handlers/find_committed_jobs", {"limit": limit})
 
 
@@ -214,9 +214,11 @@ def complete_committed_jobs(connection: Executor, *, limit: int) -> None:
 def is_session_working(
     connection: Executor, pid: int | None, comment: str | None, *, age: timedelta
 ) -> bool:
-    """Return whether the server may still answer a handler's statement."""
-    # The session is found by its ``pid``, or behind a pooler by the SQL ``comment`` that starts
-    # its queries. The statement must have been running for ``age``.
+    """Return whether the server may still answer a handler's statement.
+
+    The session is found by its ``pid``, or behind a pooler by the SQL ``comment`` that starts its
+    queries. The statement must have been running for ``age``.
+    """
     params = {"pid": pid, "comment": comment, "age": age}
     return any(fetch_values(connection, "handlers/is_session_working", params))
 
@@ -224,9 +226,12 @@ def is_session_working(
 def cancel_orphaned_query(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> bool:
-    """Cancel the query of a handler's lost connection; return whether its session still exists."""
-    # ``opened`` and ``lost`` say how long ago the connection was opened and lost. They rule out a
-    # newer session that has the same pid, and a transaction of another attempt.
+    """Cancel the query of a handler's lost connection; return whether its session still exists.
+
+    ``pid`` and ``comment`` are as for ``is_session_working``. ``opened`` and ``lost`` say how long
+    ago the connection was opened and lost. They rule out a newer session that has the same pid,
+    and a transaction of another attempt.
+    """
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     return bool(fetch_values(connection, "handlers/cancel_orphaned_query", params))
 

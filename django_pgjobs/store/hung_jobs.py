@@ -16,7 +16,7 @@ from .monitoring.jobs import job_query_comment
 def request_inspection(
     connection: Executor, job_id: int, *, duration: timedelta
 ) -> datetime | None:
-    """Ask a job's worker for its stack and log.
+    """Ask a job's worker to keep storing its stack and log for ``duration``.
 
     Return the time of the request, or None if the job isn't running or its row is locked.
     """
@@ -52,14 +52,14 @@ class BusySession:
 
 
 def cancel_job_queries(connection: Executor, job_id: int, *, since: datetime) -> list[BusySession]:
-    """Cancel the queries of a handler."""
+    """Cancel the queries of a handler whose attempt began at ``since``. Return busy sessions."""
     refresh_activity(connection)
     params = {"comment": job_query_comment(job_id), "since": since}
     return fetch_rows(connection, "administer/cancel_job_queries", params, BusySession)
 
 
 def end_sessions(connection: Executor, job_id: int, pids: list[int]) -> None:
-    """End the transactions of a handler."""
+    """Terminate those of a handler's sessions in ``pids`` that are still in a transaction."""
     refresh_activity(connection)
     params = {"pids": pids, "comment": job_query_comment(job_id), "pgpool_comment": PGPOOL_COMMENT}
     execute(connection, "administer/end_sessions", params)

@@ -7,6 +7,12 @@ Jobs with the same tenant, job name and key are duplicates. A key is stored in u
 - In ``job_places``, if several unfinished jobs may *share* the key, as debounced jobs do. It is
   stored there as a hash, which ``key_gate`` computes. In this module, "gate" means only that hash.
 
+``job_keys`` has two more kinds of rows, both named after that hash: the *record* of the latest job
+with a key (``keep_latest``), and *markers* (``probe_sharers``).
+
+Three statements take a key away from an unfinished job: ``release_keys`` if it has expired,
+``give_up_keys`` if it is about to be cancelled, and ``yield_key`` in restarts.py if it is running.
+
 Many statements take a list of jobs, and identify each in their result by its ``position`` in that
 list, from 1.
 """
@@ -31,8 +37,9 @@ class KeyHolder:
 
     Attributes:
         job_id: None if the key was free, and the caller now holds it.
-        taken_at: when that job was enqueued, if it has finished.
-        is_child: it is an unfinished child of a workflow, and may be cancelled with the workflow.
+        taken_at: when that job was enqueued. None unless it has finished.
+        is_child: it is unfinished and a workflow has enqueued it, so it may be cancelled with that
+            workflow.
         may_be_outgoing: it is being cancelled, or is to run in place of a job that is. It may then
             never do the work of a new enqueue.
     """
@@ -61,7 +68,7 @@ class Duplicate:
     - "running": its handler is running.
     - "started": it is between two attempts.
     - "expired": it will never start.
-    - "successor": it waits for the outcome of a job that was being cancelled.
+    - "successor": it runs unless a job with its key that was being cancelled completes after all.
 
     producer/keys/duplicate_search.py adds two:
 
@@ -128,8 +135,11 @@ def share_keys(
     jobs: Mapping[JobId, NewJob],
     former_gates: Sequence[Mapping[str, str]] = (),
 ) -> None:
-    """Record keys that are not in the unique index."""
-    # ``former_gates`` has, for each debounced job, the hashes of its key under its former names.
+    """Record the keys of jobs that don't hold them in the unique index.
+
+    ``former_gates`` has an entry for each job. For a debounced job, that maps each of its former
+    names to the hash of its key under that name.
+    """
     params = {
         "ids": bigints(jobs),
         "key_gates": [key_gate(job) for job in jobs.values()],
@@ -140,20 +150,21 @@ def share_keys(
 
 
 def list_marker_slots(connection: Executor) -> list[int]:
-    """Return the slots in which ``share_keys`` may have left a marker for ``probe_sharers``."""
+    """Return the slots to pass to ``probe_sharers``. There are none at READ COMMITTED."""
     return fetch_values(connection, "keys/list_marker_slots", {})
 
 
 def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[int]) -> None:
-    """Raise a serialization failure if one of these keys was shared after this snapshot."""
-    # At REPEATABLE READ, a transaction can't see that a key was shared after its snapshot. So
-    # ``share_keys`` may write a marker row, on which this statement's insert fails. Concurrent
-    # writers use different numbered ``slots`` for their markers, so that they don't wait for each
-    # other.
+    """Raise a serialization failure if one of these keys was shared after this snapshot.
+
+    At REPEATABLE READ, a transaction can't see that a key was shared after its snapshot. So
+    ``share_keys`` may write a *marker* row, on which this statement's insert fails. Concurrent
+    writers number their markers with different ``slots``, so that they don't wait for each other.
+    The caller rolls the insert back.
+    """
     jobs_keyed_by_gate = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
-    execute(
-        connection, "keys/probe_sharers", _key_params(jobs_keyed_by_gate) | {"slots": list(slots)}
-    )
+    params = _key_params(jobs_keyed_by_gate) | {"slots": list(slots)}
+    execute(connection, "keys/probe_sharers", params)
 
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
@@ -170,7 +181,7 @@ def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobI
 
 
 def find_holders(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Map the position of each job to the existing job that its enqueue would return."""
+    """Map each job's position to the existing job that its enqueue would return, or to None."""
     # "Throttled" means that ``unique_for`` applies, so that a finished job counts too.
     params = _indexed_key_params(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
     return dict(run(connection, "keys/find_holders", params))
@@ -182,12 +193,15 @@ def find_expired(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
 
 
 def release_keys(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Free the keys of expired jobs; return those changed."""
+    """Take expired jobs' keys out of the unique index. Return the ids, except for locked jobs."""
     return fetch_values(connection, "keys/release_keys", {"ids": bigints(ids)})
 
 
 def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Free the keys of locked jobs."""
+    """Free the held and shared keys of jobs that are about to be cancelled.
+
+    The caller has locked the jobs. A redrive restores their keys.
+    """
     execute(connection, "keys/give_up_keys", {"ids": bigints(ids)})
 
 
@@ -198,22 +212,29 @@ def find_duplicates(
     starts_within: timedelta,
     own_id: int | None,
 ) -> list[Duplicate]:
-    """Return the unfinished jobs with the keys of ``jobs``."""
-    # A worker starts or requeues a job within ``starts_within`` of claiming it. ``own_id`` is the
-    # job whose handler is enqueueing, if any, which is known to be running.
+    """Return the unfinished jobs with the keys of ``jobs``.
+
+    Args:
+        starts_within: a job that was claimed less than this long ago has the state "claimed". A
+            worker starts or requeues it within that time.
+        own_id: the job whose handler is enqueueing, if any, which is known to be running.
+    """
     params = {**_key_and_gate_params(jobs), "starts_within": starts_within, "own_id": own_id}
     return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
 
 def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> dict[int, JobId]:
-    """Map the position of each job to the one among ``ids`` that has the same key, if any."""
+    """Map the position of each job to the one among ``ids`` that has the same key, if any.
+
+    The jobs in ``ids`` are running, or have just finished.
+    """
     params = {**_key_and_gate_params(jobs), "ids": bigints(ids)}
     del params["job_names"]
     return dict(run(connection, "keys/match_keys", params))
 
 
 def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, SelfEnqueuingJob]:
-    """Return the jobs that ``match_keys`` has found, by id."""
+    """Return the jobs whose handler is enqueueing their own keys, by id."""
     rows = fetch_rows(connection, "keys/read_own_jobs", {"ids": bigints(ids)}, SelfEnqueuingJob)
     return {row.id: row for row in rows}
 
@@ -224,20 +245,26 @@ def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, Jo
 
 
 def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[OutdatedDebouncedJob]:
-    """Lock the waiting debounced jobs whose key has a job that was committed later."""
+    """Lock the waiting debounced jobs whose key has a job that was committed later.
+
+    Overlapping transactions each insert a job. If a limit or a group delays the earlier one, it
+    would run last, with old arguments. So the caller gives it those of the latest job.
+    """
     return fetch_rows(
         connection, "keys/lock_outdated", {"ids": bigints(ids)}, OutdatedDebouncedJob
     )
 
 
 def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map next runs to the jobs that have enqueued them."""
-    # A job's next run is a job with the same key that its own handler has enqueued.
+    """Map the id of each next run of these jobs to the id of the job that has enqueued it.
+
+    A job's *next run* is a job with the same key that its own handler has enqueued.
+    """
     return dict(run(connection, "keys/find_next_runs", {"ids": bigints(ids)}))
 
 
 def unlink_next_runs(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Make next runs independent of the jobs that have enqueued them."""
+    """Keep these next runs from being cancelled with the jobs that have enqueued them."""
     execute(connection, "keys/unlink_next_runs", {"ids": bigints(ids)})
 
 
@@ -247,8 +274,11 @@ def take_keys(
     *,
     released: Sequence[JobId],
 ) -> list[KeyHolder]:
-    """Take each free key for its ``unique_for`` period; return the holder of each key."""
-    # The jobs in ``released`` have lost their keys, even if their periods are not over.
+    """Take each free key for its ``unique_for`` period, and return a row for each key.
+
+    The keys of the jobs in ``released`` count as free, even if their periods are not over. A key
+    has no row if another session has taken it meanwhile. The caller then tries again.
+    """
     params = {**_key_params(jobs), "periods": _periods(jobs), "released": bigints(released)}
     return fetch_rows(connection, "keys/take_keys", params, KeyHolder)
 
@@ -260,8 +290,10 @@ def keep_keys(
     *,
     gates: list[str] | None = None,
 ) -> None:
-    """Record which jobs hold these keys."""
-    # With ``gates``, the rows are stored under those names instead of under the keys.
+    """Record in ``job_keys`` that the jobs ``ids`` hold the keys of ``jobs``, for their periods.
+
+    With ``gates``, the rows are stored under those names instead of under the keys.
+    """
     params = {**_key_params(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
     execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
@@ -304,7 +336,7 @@ def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
 
 
 def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetime) -> list[JobId]:
-    """Return the finished jobs that have succeeded."""
+    """Return those of the jobs that have succeeded. None of them finished before ``since``."""
     params = {"ids": bigints(ids), "since": since}
     return fetch_values(connection, "keys/find_successes", params)
 
@@ -317,7 +349,7 @@ def find_by_key(connection: Executor, job: NewJob) -> JobId | None:
 
 
 def prune_keys(connection: Executor, *, limit: int) -> int:
-    """Delete keys whose period is over."""
+    """Delete keys whose period is over, and return how many."""
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
 
 

@@ -33,7 +33,7 @@ class ExceededQuota:
 
 
 def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[ExceededQuota]:
-    """Count new jobs, or return the quotas that reject them."""
+    """Count new jobs against their quotas. If they exceed any, return those and count nothing."""
     kinds = Counter((job.tenant_id, job.queue, job.priority) for job in jobs)
     params = {
         "tenant_ids": bigints(tenant_id for tenant_id, _, _ in kinds),

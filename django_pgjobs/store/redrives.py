@@ -23,10 +23,10 @@ from .execute import (
 
 @dataclass(frozen=True, slots=True)
 class RedrivenJob:
-    """A dead or cancelled job.
+    """A dead or cancelled job that ``redrive_jobs`` has found.
 
     Attributes:
-        is_redriven: False when its key is taken.
+        is_redriven: False if it stays as it was, because its key is taken.
         is_dependent: it was cancelled because of its parents.
     """
 

@@ -3,6 +3,9 @@
 A duplicate that hasn't started usually gets the new arguments. One that can't be changed is
 *superseded* instead: it starts no further attempt, and a new job, its *successor*, takes its
 place. A *shared* key is one that a job has without holding it in the unique index.
+
+The statements named ``*_duplicates`` lock any jobs by id. Their callers pass the jobs that have
+the key of a new one.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ class Replaced:
 
 @dataclass(frozen=True, slots=True)
 class Superseded:
-    """A job that will not run again, the job that takes its place, and the gates it holds up."""
+    """A job that will not run again, its successor if known, and the gates its end may open."""
 
     id: JobId
     successor_id: JobId | None
@@ -41,14 +44,17 @@ class Superseded:
 
 
 def list_parent_ids(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return what these jobs depend on."""
+    """Return the ids of the jobs and batches that these jobs depend on."""
     return fetch_values(connection, "keys/list_parent_ids", {"ids": bigints(ids)})
 
 
 def inherit_parents(
     connection: Executor, job_id: JobId, old_ids: Iterable[JobId], parent_ids: Iterable[JobId]
 ) -> list[str]:
-    """Make a new job wait for the parents of the jobs that it supersedes; return its gate."""
+    """Make a new job wait for ``parent_ids``, which are parents of the jobs that it supersedes.
+
+    ``old_ids`` are those jobs. Return the gate at which the new job is blocked, if any, as a list.
+    """
     params = {"id": job_id, "old_ids": bigints(old_ids), "parent_ids": bigints(parent_ids)}
     return fetch_values(connection, "keys/inherit_parents", params)
 
@@ -72,19 +78,19 @@ def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobI
 
 
 def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the jobs that have just finished after starting."""
+    """Return those of the finished jobs in ``ids`` that had started."""
     job_ids = list(ids)
     params = {"ids": bigints(job_ids), "since": read_first_end(connection, job_ids)}
     return fetch_values(connection, "keys/find_started", params)
 
 
 def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
-    """Return when jobs were cancelled or superseded."""
+    """Map the jobs that were cancelled, or completed after a replace, to when they finished."""
     return dict(run(connection, "keys/find_cancelled", {"ids": bigints(ids)}))
 
 
 def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -> dict[int, JobId]:
-    """Map superseded jobs to their successors."""
+    """Map the superseded jobs in a result of ``find_cancelled`` to their successors."""
     params = {
         "ids": bigints(cancelled),
         "completed_at": list(cancelled.values()),
@@ -109,14 +115,22 @@ def index_key(connection: Executor, job_id: JobId) -> None:
 
 
 def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the claimed jobs that must not start."""
+    """Return the claimed jobs that must not start, because another job has newer arguments."""
     return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
 
 
 def hand_over_dependents(
     connection: Executor, ids: list[JobId] | None, *, has_succeeded: bool = False
 ) -> list[Superseded]:
-    """Make the jobs and batches that wait for superseded jobs wait for their successors."""
+    """Make the jobs and batches that wait for superseded jobs wait for their successors.
+
+    Return the superseded jobs, which the caller must end in the same transaction.
+
+    Args:
+        ids: the jobs to check. None means some of those that are blocked as superseded.
+        has_succeeded: the jobs are still running, and the caller has found that they were
+            replaced.
+    """
     params = {"ids": ids, "has_succeeded": has_succeeded}
     return fetch_rows(connection, "keys/hand_over_dependents", params, Superseded)
 

@@ -59,14 +59,17 @@ class Privilege(NamedTuple):
 
 
 def list_process_roles(connection: Executor, *, is_worker: bool) -> list[tuple[str, str]]:
-    """Return each role that ``pgjobs_roles`` has set up, with the kind of process it is for."""
+    """Return each role that ``pgjobs_roles`` has set up, with the kind of process it is for.
+
+    ``is_worker`` says that this session's role runs jobs, whatever its privileges are.
+    """
     return list(run(connection, "roles/list_process_roles", {"is_worker": is_worker}))
 
 
 def list_missing_privileges(
     connection: Executor, role: str | None, needed: Sequence[Privilege], functions: Iterable[str]
 ) -> list[str]:
-    """Return the objects that a role can't use."""
+    """Return the objects on which a role, or with None this session's, lacks a privilege."""
     params = {
         "role": role,
         "relations": [privilege.relation for privilege in needed],
@@ -89,5 +92,5 @@ def list_policy_roles(connection: Executor, policy: str, tables: Iterable[str]) 
 
 
 def may_maintain(connection: Executor, *, with_ddl: bool) -> bool:
-    """Return whether this role may run maintenance."""
+    """Return whether this role may run maintenance, and ``with_ddl`` also create partitions."""
     return any(fetch_values(connection, "roles/may_maintain", {"with_ddl": with_ddl}))

@@ -72,14 +72,23 @@ class FiredSlot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduleUpdate:
-    """The new state of a schedule that was handled; see advance_schedules."""
+    """The new state of a schedule whose due times have been handled.
+
+    Attributes:
+        handled_until: the last scheduled time that was handled. None keeps the current value.
+        next_run_at: when the schedule is due again.
+        queued_slot_at: the scheduled time that waits for the previous job, if any.
+        job_id: the last job that was enqueued. None keeps the current value.
+        holder_id: the duplicate because of which a time was skipped, for the health check.
+        missed_slots: JSON text with the missed times that haven't been passed to a job yet.
+        problem: why the schedule can't fire, or empty.
+    """
 
     id: int
     handled_until: datetime | None
     next_run_at: datetime
     queued_slot_at: datetime | None = None
     job_id: JobId | None = None
-    #: The duplicate because of which a scheduled time was skipped, for the health check.
     holder_id: JobId | None = None
     missed_slots: str | None = None
     problem: str = ""
@@ -144,8 +153,10 @@ def list_unfinished_jobs(
 def find_held_slots(
     connection: Executor, firings: Sequence[Firing], aliases: str
 ) -> list[HeldSlot]:
-    """Return the times whose unique key is taken."""
-    # ``aliases`` is JSON text with the former names of jobs, under which a key may be held too.
+    """Return the firings whose unique key an unfinished job holds.
+
+    ``aliases`` is JSON text with the former names of jobs, under which a key may be held too.
+    """
     params = _key_params(firings) | {"aliases": aliases}
     return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
@@ -165,18 +176,16 @@ def _key_params(firings: Sequence[Firing]) -> dict[str, Any]:
 def fire_slots(
     connection: Executor, firings: Sequence[Firing], *, now: datetime | None = None
 ) -> list[FiredSlot]:
-    """Enqueue a job for each time that has not fired."""
+    """Enqueue a job for each time that has not fired yet, and return those jobs."""
     params: dict[str, Any] = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
         "jitters": [firing.jitter for firing in firings],
-        **{
-            f"{name}_array": [getattr(firing, name) for firing in firings]
-            # Each field of a ``Firing`` that is copied into the job's row unchanged.
-            for name in carried_fields(FIRED)
-        },
         "now": now,
     }
+    # Add each field of a ``Firing`` that is copied into the job's row unchanged.
+    for name in carried_fields(FIRED):
+        params[f"{name}_array"] = [getattr(firing, name) for firing in firings]
     has_keys = any(params["idempotency_key_array"])
     # Free the keys of expired jobs first, so that they don't keep the new jobs from being
     # inserted.

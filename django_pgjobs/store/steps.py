@@ -77,7 +77,11 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class SavedStep:
-    """The state of a job that has just finished a step."""
+    """The state of a job that has just finished a step.
+
+    ``has_failures`` means that earlier attempts have failed or were lost. ``reset_attempts``
+    clears their count.
+    """
 
     cancel_requested: bool
     has_failures: bool
@@ -184,14 +188,17 @@ def begin_wait(
     *,
     is_watched: bool,
 ) -> Wait | None:
-    """Record a wait; return None if the lease is lost."""
+    """Record that an attempt has reached a wait. Return None if the lease is lost.
+
+    ``timeout`` is a duration, a deadline, or None to wait forever. ``is_watched`` means that the
+    awaited job or batch is on this shard, so that maintenance can see when it finishes.
+    """
     params = _step_params(job_id, fence_token, step) | {
         "timeout": _seconds(timeout),
         "until": timeout if isinstance(timeout, datetime) else None,
         "topics": step.topics and json.dumps(step.topics),
         "awaited_id": step.awaited_id,
         "message": step.message,
-        # The awaited job or batch is on this shard, so maintenance can see when it finishes.
         "is_watched": is_watched,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
@@ -271,7 +278,11 @@ def insert_message(
     *,
     topic: str | None = None,
 ) -> bool | None:
-    """Store a message. Return whether it was accepted, or None if the job isn't unfinished."""
+    """Store a message. Return whether it was accepted, or None if the job is finished or gone.
+
+    ``name`` is unique within the job, and ``topic`` is the name that the message was sent with.
+    ``key`` is unique within the topic.
+    """
     params = {"job_id": job_id, "name": name, "topic": topic or name, "key": key}
     rows = run(
         connection, "steps/insert_message", params | {"payload": payload, "limit": MAX_UNREAD}
@@ -288,7 +299,10 @@ def insert_message(
 
 
 def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:
-    """Make suspended jobs pending, and return their queues."""
+    """Make suspended jobs pending, and return their queues.
+
+    Each of ``waits`` is a job's id, and the name of its wait or of a message that it receives.
+    """
     params = {"ids": [job_id for job_id, _ in waits], "names": [name for _, name in waits]}
     return fetch_values(connection, "steps/resume_jobs", params)
 
@@ -299,7 +313,10 @@ def review_messages(connection: Executor, *, limit: int) -> list[ReviewedWait]:
 
 
 def review_waits(connection: Executor, *, after: int, limit: int) -> list[ReviewedWait]:
-    """Examine the waits for jobs and batches, to find those that are over."""
+    """Examine the waits for jobs and batches, to find those that are over.
+
+    It reads one page, which starts at the first waiting job with an id above ``after``.
+    """
     return fetch_rows(
         connection, "steps/review_waits", {"after": after, "limit": limit}, ReviewedWait
     )
@@ -313,5 +330,5 @@ def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:
 def delete_steps(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Delete the steps, messages, output and keys of old history."""
+    """Delete the steps, messages, output and keys of the jobs in a partition with these bounds."""
     execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})

@@ -45,7 +45,7 @@ _REFUND_LOCK_TIMEOUT: Final = "2s"
 
 @dataclass(frozen=True, slots=True)
 class DeclaredLimit:
-    """A limit as declared in code; see ``django_pgjobs.Limit``."""
+    """A limit as declared in code, with its concurrency as ``at_a_time``. See ``Limit``."""
 
     name: str
     at_a_time: int | None
@@ -77,7 +77,8 @@ class Refusal:
     Attributes:
         gate: None if no gate is closed, but the worker has no free slot for the job.
         cost: the number of permits that it needs from a limit; None for a group.
-        has_row: False if the limit is declared but its row could not be written yet.
+        has_row: False if the limit has no row in the database to check the job against. The code
+            declares it, but ``declare_limits`` couldn't store it yet.
     """
 
     id: JobId
@@ -171,7 +172,11 @@ def admit_by_groups(
 def reserve_limits(
     connection: Executor, entries: Sequence[GateRequest], refusals: Mapping[JobId, Refusal]
 ) -> None:
-    """Reserve permits for rejected jobs that are starving."""
+    """Reserve permits for the refused jobs that are starving.
+
+    ``entries`` has each such job once for each of its limits. ``refusals`` says which limit has
+    refused it.
+    """
     params = {
         "ids": bigints(entry.id for entry in entries),
         "gates": [entry.gate for entry in entries],
@@ -188,7 +193,7 @@ def block_jobs(
     *,
     worker_id: WorkerId,
 ) -> list[JobId]:
-    """Undo a worker's claims and block the jobs.
+    """Undo a worker's claims and block the jobs. Return the ids of those that were changed.
 
     ``fence_tokens`` must be in the same order as ``refusals``.
     """
@@ -258,7 +263,7 @@ def _entry_params(entries: Sequence[GateRequest]) -> dict[str, Any]:
 def exhaust_limits(
     connection: Executor, endings: Sequence[UnsuccessfulEnding], *, worker_id: WorkerId
 ) -> None:
-    """Close the limits that these endings report."""
+    """Pause the limits that the handlers of these attempts have reported as exhausted."""
     params = {
         "ids": [ending.id for ending in endings],
         "fence_tokens": [ending.fence_token for ending in endings],

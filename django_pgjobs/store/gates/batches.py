@@ -50,7 +50,7 @@ def insert_batch(connection: Executor, *, name: str) -> int:
 
 
 def hold_batch(connection: Executor, batch_id: int) -> None:
-    """Keep a batch open until commit."""
+    """Lock a batch, so that it can't finish before this transaction commits its new members."""
     execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
 
 
@@ -83,7 +83,7 @@ def has_batch_ended(connection: Executor, batch_id: int, *, joined: int) -> bool
 
 
 def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:
-    """Return unfinished jobs outside a batch."""
+    """Return those of ``ids`` that are unfinished jobs and not members of the batch."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     return fetch_values(connection, "dependencies/find_outsiders", params)
 

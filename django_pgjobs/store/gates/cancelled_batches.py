@@ -1,4 +1,8 @@
-"""Batches that are cancelled as a whole."""
+"""Statements for batches that are cancelled as a whole.
+
+The cancellation is stored with the batch, so that it also applies to members that join later. It
+may be limited to the members of some ``tenants``. None means all tenants.
+"""
 
 from __future__ import annotations
 

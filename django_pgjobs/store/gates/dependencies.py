@@ -1,12 +1,16 @@
-"""Dependencies between jobs. See docs/internals/gates.md.
+"""Statements for dependencies between jobs. See docs/internals/gates.md.
 
 A dependent is blocked on one parent at a time, at the gate ``job ID`` or ``batch ID``. When that
 parent finishes, the dependent is *resolved*: it moves on to another unfinished parent, is
-unblocked, or has to be cancelled because a parent didn't end as it required.
+unblocked, or has to be cancelled because a parent didn't end as it required. A worker resolves
+dependents only after a job that is *marked* as having some (``watch_jobs``).
 
 A redrive can undo a parent's failure, so it must not overlap with cancelling that parent's
 dependents. A redrive calls ``hold_cancellations``, and a transaction that wants to cancel calls
 ``begin_cancellations``. They take conflicting advisory locks.
+
+"Hold" has two meanings in the names of statements. ``hold_jobs`` and ``hold_dependents`` block
+jobs at a gate. ``hold_cancellations`` changes no job, and only takes those locks.
 """
 
 from __future__ import annotations
@@ -52,7 +56,7 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class AddedDependency:
-    """Either a new job's gate (``job ID`` or ``batch ID``), or the id of a missing parent."""
+    """A row of ``add_dependencies``: the gate where a new job is blocked, or a missing parent."""
 
     gate: str | None
     missing_id: int | None
@@ -65,8 +69,9 @@ class ResolvedJob:
     Attributes:
         queue_name: its queue, if it was unblocked.
         gate: its next gate, if it is still blocked.
-        reason: the reason, if it has to be cancelled.
-        needs_lock: a redrive could still save it, so it is decided after begin_cancellations.
+        reason: the message to cancel it with, if its condition isn't met. The caller cancels it.
+        needs_lock: it has a ``reason``, or would run because a parent has failed. A redrive could
+            change either, so resolve it again after ``begin_cancellations``.
         is_unneeded: its cancellation doesn't count as a failure.
         cause_id: the job or batch that the reason names.
     """
@@ -85,8 +90,9 @@ class Descendant:
     """A blocked job that directly or indirectly depends on the success of another job.
 
     Attributes:
-        needs: the jobs that must succeed for it to run.
-        awaits: its unfinished parents, and the batches that it depends on.
+        needs: the parents that must succeed. If one of them fails, this job can't run.
+        awaits: what it may still be waiting for: its unfinished parents, whatever outcome it
+            requires of them, and the batches that it depends on.
     """
 
     id: JobId
@@ -151,7 +157,7 @@ def parse_gate_id(gate: str) -> int:
 def add_dependencies(
     connection: Executor, dependencies: Iterable[tuple[JobId, Dependency]]
 ) -> list[AddedDependency]:
-    """Block new jobs until their parents finish."""
+    """Block new jobs until their parents finish. If a parent is missing, the caller rolls back."""
     pairs = list(dependencies)
     params = {
         "job_ids": [job_id for job_id, _ in pairs],
@@ -163,22 +169,30 @@ def add_dependencies(
 
 
 def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Block redriven jobs that have parents; return the gates at which they wait."""
+    """Block the redriven jobs that have parents, and return the gates at which they wait.
+
+    They are blocked even if their parents have finished, so that ``resolve_dependents`` decides
+    again whether they may run.
+    """
     return fetch_values(connection, "dependencies/hold_jobs", {"ids": bigints(ids)})
 
 
 def hold_dependents(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Block the dependents of redriven jobs again; return the gates to check after the commit."""
+    """Block the jobs that the failure of these parents had unblocked, now that they are redriven.
+
+    Those are fallbacks, batch callbacks and jobs with ``after_ended``, unless they are under way.
+    Return the gates to check after the commit.
+    """
     return fetch_values(connection, "dependencies/hold_dependents", {"ids": bigints(ids)})
 
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
-    """Mark jobs as having dependents; return those that another session has locked."""
+    """Mark jobs as having dependents. Return those that stay unmarked because they are locked."""
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
 def find_unfinished_parents(connection: Executor, ids: Iterable[int]) -> set[int]:
-    """Return the ids that are those of unfinished jobs."""
+    """Return those of ``ids`` that are unfinished jobs, as opposed to finished jobs or batches."""
     params = {"ids": bigints(ids)}
     return set(fetch_values(connection, "dependencies/find_unfinished_parents", params))
 
@@ -186,19 +200,25 @@ def find_unfinished_parents(connection: Executor, ids: Iterable[int]) -> set[int
 def resolve_dependents(
     connection: Executor, gates: Iterable[str], *, is_locked: bool = False
 ) -> list[ResolvedJob]:
-    """Advance jobs whose parents have finished."""
+    """Resolve the jobs at the gates of finished parents, and resume workflows that wait for them.
+
+    Pass ``is_locked`` once ``begin_cancellations`` has succeeded. Without it, a job that would run
+    because of a failure stays blocked, since a redrive may be undoing that failure.
+    """
     unique_gates = sorted(set(gates))
     params = {
         "gates": unique_gates,
         "ids": bigints(map(parse_gate_id, unique_gates)),
-        # Whether ``begin_cancellations`` has succeeded, so that no redrive is undoing a failure.
         "is_locked": is_locked,
     }
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
-    """Return the gates of the jobs and batches whose dependents no worker is going to unblock."""
+    """Return those of the gates whose dependents no worker is going to unblock.
+
+    Their parent has finished already, or isn't marked. The caller checks them again later.
+    """
     params = {"gates": list(gates), "ids": bigints(map(parse_gate_id, gates))}
     return fetch_values(connection, "dependencies/find_unsettled", params)
 
@@ -206,25 +226,31 @@ def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
 def lock_descendants(
     connection: Executor, ids: Iterable[JobId], *, limit: int
 ) -> list[Descendant]:
-    """Lock transitive dependents, parents first."""
+    """Lock the jobs that need these to succeed, directly or not. Return them, parents first."""
     params = {"ids": bigints(ids), "limit": limit}
     return fetch_rows(connection, "dependencies/lock_descendants", params, Descendant)
 
 
 def begin_cancellations(connection: Executor) -> bool:
-    """Return whether this transaction may cancel dependents of failed jobs."""
+    """Try to lock redrives out until the commit, without waiting. Return whether that worked.
+
+    Only then may this transaction cancel the dependents of failed jobs.
+    """
     return bool(fetch_value(connection, "dependencies/begin_cancellations", {}))
 
 
 def hold_cancellations(connection: Executor) -> None:
-    """Keep dependents from being cancelled while others are redriven."""
+    """Take a redrive's locks, so that no dependents are cancelled until this transaction ends."""
     execute(connection, "dependencies/hold_cancellations", {})
 
 
 def find_dependents(
     connection: Executor, ids: Sequence[JobId], *, limit: int, without: Iterable[JobId] = ()
 ) -> list[JobId]:
-    """Return the jobs cancelled because these failed."""
+    """Return the jobs that were cancelled, directly or not, because these jobs failed.
+
+    ``without`` has dependents that can't be redriven, so the search doesn't go through them.
+    """
     params = {"ids": bigints(ids), "without": bigints(without), "limit": limit}
     return fetch_values(connection, "dependencies/find_dependents", params)
 
@@ -232,11 +258,16 @@ def find_dependents(
 def find_unmet(
     connection: Executor, ids: Iterable[int], *, manual: bool = False
 ) -> dict[JobId, JobId | None]:
-    """Map each job that would be cancelled right after a redrive to the parent that failed."""
-    # Without ``manual``, only the jobs that were cancelled because of their parents are checked.
-    return dict(
-        run(connection, "dependencies/find_unmet", {"ids": bigints(ids), "manual": manual})
-    )
+    """Find the jobs that their parents would cancel again right after a redrive.
+
+    Each maps to a parent that had to succeed and didn't. It maps to None if that parent has left
+    the history, or if the job needed a failure.
+
+    By default, this checks only the jobs that were cancelled because of their parents. With
+    ``manual``, it checks all of ``ids``, such as those that an operator has cancelled.
+    """
+    params = {"ids": bigints(ids), "manual": manual}
+    return dict(run(connection, "dependencies/find_unmet", params))
 
 
 def find_busy_fallbacks(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId]:
@@ -248,8 +279,8 @@ def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | No
     """Lock the fallbacks of jobs before a redrive, so that no worker claims them.
 
     Return the jobs that can't be redriven, because a fallback is under way or already locked.
+    ``caller`` is the job whose handler redrives, if any: a fallback may retry its own parent.
     """
-    # ``caller`` is the job whose handler redrives, if any: a fallback may retry its own parent.
     params = {"ids": bigints(ids), "caller": caller}
     return set(fetch_values(connection, "dependencies/lock_fallbacks", params))
 
@@ -266,13 +297,17 @@ def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
     """Return the outcomes of a job's parents, oldest first, with their results as JSON text."""
     parents = fetch_rows(connection, "dependencies/read_parents", {"job_id": job_id}, EndedParent)
     # A job can depend on the same parent both directly and through the parent's batch.
-    return sorted({parent.id: parent for parent in parents}.values(), key=attrgetter("id"))
+    parents_by_id = {parent.id: parent for parent in parents}
+    return sorted(parents_by_id.values(), key=attrgetter("id"))
 
 
 def keep_parents(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Save the outcomes of parent jobs whose history partition is about to be dropped."""
+    """Save the outcomes of parent jobs whose history partition is about to be dropped.
+
+    The two times are the partition's bounds. Return the number of dependents that were updated.
+    """
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/keep_parents", params))
 
@@ -280,6 +315,6 @@ def keep_parents(
 def delete_dependencies(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Delete the dependencies of expired history."""
+    """Delete the dependencies of the jobs in a partition with these bounds. Return how many."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/delete_dependencies", params))

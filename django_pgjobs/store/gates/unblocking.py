@@ -119,7 +119,7 @@ def sweep_schedules(connection: Executor, gates: Iterable[str]) -> list[str]:
 
 
 def release_tickets(connection: Executor, gates: Iterable[str]) -> None:
-    """Free the permits that are reserved for unblocked jobs that no worker is claiming."""
+    """Free the permits that are set aside for unblocked jobs that no worker is claiming."""
     execute(connection, "gates/release_tickets", {"gates": list(gates)})
 
 
@@ -159,22 +159,22 @@ def may_unblock(connection: Executor) -> bool:
 
 
 def list_blocked_gates(connection: Executor, *, after: str, limit: int) -> list[str]:
-    """Return the next gates that have blocked jobs."""
+    """Return the gates with blocked jobs whose names sort after ``after``, in that order."""
     return fetch_values(connection, "gates/list_blocked_gates", {"after": after, "limit": limit})
 
 
 def record_changes(connection: Executor, gates: Iterable[str]) -> None:
-    """Record that some gates may have opened."""
+    """Leave a note for the maintenance process that some gates may have opened."""
     execute(connection, "gates/record_changes", {"gates": list(gates)})
 
 
 def take_changes(connection: Executor, *, limit: int) -> list[str]:
-    """Delete recorded changes and return their gates."""
+    """Delete the notes of ``record_changes``, and return their gates."""
     return fetch_values(connection, "gates/take_changes", {"limit": limit})
 
 
 def list_vacated_limits(connection: Executor, *, limit: int) -> list[str]:
-    """Return limits with permits of finished attempts."""
+    """Return the gates of the limits whose permits are still held by attempts that have ended."""
     return fetch_values(connection, "gates/list_vacated_limits", {"limit": limit})
 
 

@@ -30,7 +30,7 @@ class Epochs:
         running_epoch: the newest epoch of running rows.
         running_epoch_low: the oldest epoch of running rows.
         kept: how many epochs below ``epoch_low`` still hold pending rows.
-        floors: the generation of floors that claims read.
+        floors: the number of the generation of floors that claims read. It isn't a count.
         waiting_floor: the time at which the stager's scan starts, in microseconds since 1970.
         has_future_floor: whether the clock has been set back to before ``waiting_floor``.
         claims: a number that grows by one with each claim.
@@ -53,7 +53,7 @@ class Epochs:
 
 @dataclass(frozen=True, slots=True)
 class Floors:
-    """A newly written generation of floors, and the number of floors in it."""
+    """A newly written ``generation`` of floors. ``floors`` is how many it has."""
 
     generation: int
     floors: int
@@ -69,7 +69,10 @@ class OldEpochRow:
 
 
 class Restamped(list[JobId]):
-    """The ids of the rows that a scan has moved to the newest epoch."""
+    """The ids of the rows that a scan has moved to the newest epoch.
+
+    It also remembers the rows that the scan found but couldn't move, for ``may_have_left_rows``.
+    """
 
     def __init__(self, rows: list[OldEpochRow], limit: int) -> None:
         super().__init__(row.id for row in rows if row.is_moved)
@@ -103,13 +106,16 @@ def move_running_epoch(connection: Executor) -> int:
 
 
 def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
-    """Move rows that claims cannot see to the newest epoch."""
+    """Move rows that claims cannot see to the newest epoch.
+
+    Epochs before ``from_epoch`` are skipped, because scanning one reads all its dead entries.
+    """
     params = {"limit": limit, "from_epoch": from_epoch}
     return Restamped(fetch_rows(connection, "epochs/restamp_pending", params, OldEpochRow), limit)
 
 
 def restamp_running(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
-    """Move rows of other epochs to the newest."""
+    """Like ``restamp_pending``, for the running rows of all other epochs."""
     params = {"limit": limit, "from_epoch": from_epoch}
     return Restamped(fetch_rows(connection, "epochs/restamp_running", params, OldEpochRow), limit)
 
@@ -145,7 +151,10 @@ def use_floors(connection: Executor, *, generation: int) -> int:
 
 
 def prune_floors(connection: Executor, *, from_generation: int = 0) -> list[int]:
-    """Delete unused floors; return the epochs that are no longer kept."""
+    """Delete unused floors; return the epochs that are no longer kept.
+
+    Generations before ``from_generation`` are skipped, since their rows are already deleted.
+    """
     params = {"from_generation": from_generation}
     return fetch_values(connection, "epochs/prune_floors", params)
 

@@ -35,10 +35,12 @@ def is_leftover(name: str) -> bool:
 def list_unfit_indexes(
     connection: Executor, *, least_bytes: int, entry_bytes: int, longest: timedelta
 ) -> list[UnfitIndex]:
-    """Return invalid and bloated indexes."""
-    # An index of jobs_active is bloated if it has at least ``least_bytes``, and ``entry_bytes``
-    # for each entry. Nothing is returned while any transaction is older than ``longest``, because
-    # a rebuild would have to wait for it.
+    """Return invalid and bloated indexes.
+
+    An index of ``jobs_active`` is bloated if it has at least ``least_bytes``, and more than
+    ``entry_bytes`` for each entry. Nothing is returned while any transaction is older than
+    ``longest``, because a rebuild would have to wait for it.
+    """
     params = {"least_bytes": least_bytes, "entry_bytes": entry_bytes, "longest": longest}
     return fetch_rows(connection, "maintain/list_unfit_indexes", params, UnfitIndex)
 

@@ -70,7 +70,11 @@ def list_covered_periods(connection: psycopg.Connection[Any], *, table: str) -> 
 def review_id_ranges(
     connection: Executor, *, now: datetime, most: int, limit: int
 ) -> list[Partition]:
-    """Delete the id ranges of expired partitions; return the newest partitions to measure."""
+    """Delete the id ranges of expired partitions; return the newest partitions to measure.
+
+    The id ranges are the hints of store/history.py. This deletes up to ``limit`` of them, and
+    returns up to ``most`` partitions.
+    """
     params = {"now": now, "most": most, "limit": limit}
     return fetch_rows(connection, "partitions/review_id_ranges", params, Partition)
 

@@ -53,13 +53,18 @@ def reap_leases(
     silence: timedelta | None = None,
     now: datetime | None = None,
 ) -> list[ReapedAttempt]:
-    """End attempts whose lease has expired."""
+    """End up to ``limit`` attempts whose lease has expired, and retry or finish their jobs.
+
+    Args:
+        has_shards: the workers may also have been running jobs that this database can't see.
+        silence: a killed worker was last seen at least this long before its leases expire. None
+            means any time.
+    """
     params = {
         "limit": limit,
         "backoff_base": backoff_base,
         "backoff_cap": backoff_cap,
         "has_shards": has_shards,
-        # A killed worker was last seen at least this long before its leases expire.
         "silence": silence,
         # How often a job without progress may be killed in a shutdown before its attempts count,
         # and the prefix of the fingerprint that such attempts get.
@@ -143,7 +148,15 @@ def record_worker(
     memory_bytes: int = 0,
     is_draining: bool = False,
 ) -> bool:
-    """Record that a worker is alive; return whether it should drain."""
+    """Record that a worker is alive; return whether it should drain.
+
+    Args:
+        running: the number of its attempts in flight.
+        slots: for each queue, the numbers of ``all`` and of ``free`` slots.
+        channel: the channel that it listens on, if any.
+        is_draining: the result of its last call, which is restored if a server crash has emptied
+            the table.
+    """
     params = {
         "worker_id": worker_id,
         "hostname": hostname,

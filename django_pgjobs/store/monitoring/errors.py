@@ -189,7 +189,11 @@ def list_refused_jobs(
     limit: int,
     now: datetime | None = None,
 ) -> list[RefusedJobs]:
-    """Return jobs that no worker can run."""
+    """Return jobs that no worker can run.
+
+    It reads up to ``most`` attempts ``within`` a period whose fingerprints start with
+    ``fingerprint``, and returns up to ``limit`` job names.
+    """
     since = (now or read_now(connection)) - within
     params = {"fingerprint": fingerprint, "since": since, "most": most, "limit": limit}
     return fetch_rows(connection, "observe/list_refused_jobs", params, RefusedJobs)
@@ -207,10 +211,18 @@ def read_error_groups(
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
-    """Return the recent errors by fingerprint."""
+    """Return the recent errors by fingerprint.
+
+    Args:
+        within: the period in which attempts are counted.
+        job: only the errors of jobs with this name.
+        bars: the number of time buckets in each ``trend``.
+        skipped: the number of groups on earlier pages.
+        dead_for: the period in which dead jobs are counted. None means all history.
+        first_within: how far back to search for an error's first occurrence. None means all
+            history.
+    """
     now = read_now(connection)
-    # Attempts are counted over ``within``, and dead jobs over ``dead_for``. The search for an
-    # error's first occurrence goes back ``first_within``. For those two, None means all history.
     if first_within:
         first_within = max(within, first_within)
     params = {

@@ -23,13 +23,14 @@ class HeldJobs:
 
 @dataclass(frozen=True, slots=True)
 class LimitCapacity:
-    """The free capacity of a limit.
+    """The free capacity of a limit. The field names are the statement's columns.
 
     Attributes:
-        seats: free concurrency permits; None if concurrency is unlimited.
-        uses: how many more jobs may start in this period; None if the rate is unlimited.
+        seats: how many permits of its concurrency limit are free. None if it has no such limit.
+        uses: how many more jobs its rate limit lets start in this period. None if it has no such
+            limit.
         opens_in: the time until enough earlier starts stop counting against the rate, or None.
-        inside: up to 10 running jobs that hold a permit.
+        inside: the ids of up to 10 running jobs that hold a permit.
         exhausted_for: the time left if a job has reported it as exhausted, or None.
     """
 
@@ -49,18 +50,21 @@ class ExhaustedLimit:
 
 
 def count_held(connection: Executor, *, limit: int) -> list[HeldJobs]:
-    """Return how many jobs each breaker blocks."""
+    """Return how many jobs each breaker blocks, counting up to ``limit`` for each."""
     return fetch_rows(connection, "observe/count_held", {"limit": limit}, HeldJobs)
 
 
 def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
-    """Return how many jobs wait for each limit."""
+    """Return how many jobs each limit blocks, counting up to ``limit`` for each."""
     return fetch_rows(connection, "observe/count_waiting", {"limit": limit}, HeldJobs)
 
 
 def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> LimitCapacity | None:
-    """Return the free capacity of a limit."""
-    # ``spare`` is how much of the rate may be in use when the job in question starts.
+    """Return the free capacity of a limit, or None if there is no such limit.
+
+    ``opens_in`` is computed for a job that can start once no more than ``spare`` of the rate is in
+    use.
+    """
     params = {"gate": gate, "spare": spare}
     rows = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
     return rows[0] if rows else None
@@ -69,14 +73,14 @@ def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> Limit
 def find_job_ahead(
     connection: Executor, gate: str, *, tenant_id: int, job_name: str
 ) -> JobId | None:
-    """Return the job that these jobs wait behind at a limit that has room for them."""
+    """Return the job that a tenant's jobs of one name wait behind, although a limit has room."""
     params = {"gate": gate, "tenant_id": tenant_id, "job_name": job_name}
     job_id: JobId | None = fetch_value(connection, "observe/find_job_ahead", params)
     return job_id
 
 
 def list_exhausted_limits(connection: Executor, *, walked: int) -> list[ExhaustedLimit]:
-    """Return the recently exhausted limits."""
+    """Return the limits that are or just were exhausted, from up to ``walked`` reports."""
     params = {"walked": walked}
     return fetch_rows(connection, "observe/list_exhausted_limits", params, ExhaustedLimit)
 

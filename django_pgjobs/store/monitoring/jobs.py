@@ -95,7 +95,7 @@ def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantC
 
 
 def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
-    """Return how many jobs are ahead of a job."""
+    """Count the tenant's jobs that are ahead of a job in its queue or line, up to ``limit``."""
     params = {"job_id": job_id, "limit": limit}
     return int(fetch_value(connection, "observe/count_ahead", params))
 
@@ -111,7 +111,11 @@ def count_in_flight(
 def read_usual_times(
     connection: Executor, names: Collection[str], *, most: int, within: timedelta | None
 ) -> dict[str, UsualTime]:
-    """Return how long jobs usually take, by name."""
+    """Return how long jobs usually take, by name.
+
+    It reads the ``most`` latest finished jobs of each name, ``within`` a period unless that is
+    None.
+    """
     if not names:
         return {}
     since = None if within is None else read_now(connection) - within

@@ -154,8 +154,9 @@ class LimitRow:
 
     Attributes:
         key: empty if the limit has no key.
-        inside: concurrency permits in use; None if concurrency is unlimited.
-        used: starts counted in the current period; None if the rate is unlimited.
+        inside: how many of its ``at_a_time`` permits running jobs hold; None if concurrency is
+            unlimited.
+        used: how many of its ``per_period`` starts are used up; None if the rate is unlimited.
         opens_in: the time until an earlier start stops counting against the rate, or None.
         waiting: jobs that the limit blocks, counted up to a bound.
         exhausted_for: the time left if a job has reported it as exhausted, or None.
@@ -193,8 +194,10 @@ class BatchRow:
         tenants: their tenants, without 0.
         last_at: when a member last finished; None if none has.
         paused: a paused queue that delays the batch, or None.
-        then_ids: the jobs that depend on it. The other ``then_*`` lists are in the same order.
-        then_wants: the outcome that each dependent needs: ``success``, ``failure`` or ``end``.
+        then_ids: the jobs that depend on the batch, such as its callbacks. The other ``then_*``
+            lists describe the same jobs, in the same order.
+        then_wants: the outcome of the batch that each of them runs after: ``success``,
+            ``failure``, or ``end`` for either.
     """
 
     id: int
@@ -256,7 +259,8 @@ def list_tenants(
 ) -> list[TenantRow]:
     """Return the tenants that have jobs, the longest waiting first.
 
-    Their retries are counted among at most ``waiting`` waiting jobs.
+    Their retries are counted among the ``waiting`` jobs that are due soonest. ``with_blocked``
+    makes a blocked job count toward a tenant's wait, if it is due and depends on no other job.
 
     Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
     times come from each tenant's latest jobs in the history.
@@ -286,7 +290,7 @@ def list_past_tenants(connection: Executor, *, after: int, limit: int) -> list[i
 
 
 def list_runs(connection: Executor, schedule_ids: Sequence[int], *, limit: int) -> list[RunRow]:
-    """Return the latest runs of schedules."""
+    """Return the latest runs of schedules, up to ``limit`` for each."""
     params = {"schedule_ids": list(schedule_ids), "limit": limit}
     return fetch_rows(connection, "observe/list_runs", params, RunRow)
 
@@ -302,7 +306,9 @@ def list_limits(
 ) -> list[LimitRow]:
     """Return the limits by key, the busiest first.
 
-    Each of ``ranges`` has the first ``NAME/KEY`` to include, and the first to leave out.
+    Each of ``ranges`` has the first ``NAME/KEY`` to include, and the first to leave out. In each
+    range, up to ``walked`` keys of each kind are visited, such as those that block jobs. Each
+    key's blocked jobs are counted up to ``counted``.
     """
     params = {
         "starts": [LIMIT + start for start, _end in ranges],
@@ -323,7 +329,11 @@ def list_outcomes(connection: Executor, names: Sequence[str]) -> list[BreakerHou
 def find_open_batches(
     connection: Executor, *, before: int, walked: int, limit: int
 ) -> dict[int, datetime | None]:
-    """Return when each unfinished batch was created."""
+    """Map the id of each unfinished batch below ``before`` to its creation time, newest first.
+
+    The scan visits up to ``walked`` ids. If it stops early, the last entry isn't a batch: it has
+    the id that the scan has reached, and None for the time.
+    """
     params = {"before": before, "walked": walked, "limit": limit}
     return dict(run(connection, "observe/find_open_batches", params))
 
@@ -331,7 +341,10 @@ def find_open_batches(
 def list_batches(
     connection: Executor, creation_times: Mapping[int, datetime], *, counted: int
 ) -> list[BatchRow]:
-    """Return the progress of the batches whose ids are the keys of ``creation_times``."""
+    """Return the progress of the batches whose ids are the keys of ``creation_times``.
+
+    Each batch's unfinished members are counted up to ``counted``, and so are its finished ones.
+    """
     if not creation_times:
         return []
     params = {
@@ -345,6 +358,6 @@ def list_batches(
 def list_steps(
     connection: Executor, batch_id: int, *, made_at: datetime, counted: int
 ) -> list[StepRow]:
-    """Return the jobs of a batch by name."""
+    """Return the jobs of a batch by name. ``made_at`` is when the batch was created."""
     params = {"batch_id": batch_id, "counted": counted, "since": made_at - CLOCK_SKEW}
     return fetch_rows(connection, "observe/list_steps", params, StepRow)

@@ -92,7 +92,7 @@ def count_pending(connection: Executor, *, limit: int) -> int:
 def read_queues(
     connection: Executor, *, limit: int, unresponsive_after: timedelta, queue: str | None = None
 ) -> list[QueueState]:
-    """Return the state of each queue."""
+    """Return the state of each queue, or of one. Pending jobs are counted up to ``limit``."""
     params = {
         "limit": limit,
         "unresponsive_after": unresponsive_after,
@@ -139,7 +139,7 @@ class PendingJobs:
 
 
 def read_pending(connection: Executor, queue: str, *, most: int) -> list[PendingJobs]:
-    """Return the pending jobs of a queue by name."""
+    """Return the pending jobs of a queue by name, among up to ``most`` of them."""
     return fetch_rows(
         connection, "observe/read_pending", {"queue": queue, "most": most}, PendingJobs
     )

@@ -162,9 +162,11 @@ def read_now(connection: Executor) -> datetime:
 
 
 def limit_run_time(connection: Executor, *, timeout: str, may_scan: bool = False) -> None:
-    """Set statement_timeout for this transaction."""
-    # Unless ``may_scan``, this also turns off sequential and bitmap scans, which can read far more
-    # rows than a LIMIT asks for.
+    """Set statement_timeout for this transaction.
+
+    Unless ``may_scan``, this also turns off sequential and bitmap scans, which can read far more
+    rows than a LIMIT asks for.
+    """
     run(connection, "observe/limit_run_time", {"timeout": timeout, "may_scan": may_scan})
 
 

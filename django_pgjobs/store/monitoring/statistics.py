@@ -17,7 +17,8 @@ BOUNDS: Final = (
     *(60.0, 300.0, 900.0, 3600.0, inf),
 )
 
-#: How long the counts of job names are kept, and the length of their periods after the first day.
+#: The counts per job name have a row for each half hour. These are how long the rows are kept, and
+#: the length of the periods into which they are merged after the first day.
 PERIODS_KEPT: Final = timedelta(days=7)
 MERGED_PERIOD: Final = timedelta(hours=6)
 
@@ -89,13 +90,13 @@ def merge_statistics(connection: Executor, *, limit: int) -> int:
 
 
 def merge_job_periods(connection: Executor, *, after: timedelta, limit: int) -> int:
-    """Merge old counts of job names; return how many."""
+    """Merge the counts per job name that are older than ``after``. Return how many rows."""
     params = {"after": after, "length": MERGED_PERIOD, "limit": limit}
     return len(fetch_values(connection, "job_names/merge_job_periods", params))
 
 
 def prune_job_periods(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete old counts of job names; return how many."""
+    """Delete the counts per job name that are older than ``kept``. Return how many rows."""
     params = {"kept": kept, "limit": limit}
     return len(fetch_values(connection, "job_names/prune_job_periods", params))
 
@@ -193,7 +194,12 @@ def _fill_hour(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> l
 
 
 def read_periods(connection: Executor, since: datetime, step: timedelta, count: int) -> list[Any]:
-    """Return the completed jobs, the failed attempts and the median wait of each period."""
+    """Return a row for each of ``count`` bars of a chart, each ``step`` long, from ``since`` on.
+
+    A row has the completed jobs, the failed attempts, and the median wait or None, for all queues.
+    These periods are unrelated to those of the counts per job name.
+    """
+    # The start of the history partition that ``since`` is in.
     day = since.astimezone(UTC).replace(hour=0, minute=0)
     params = {"since": since, "until": since + count * step, "day": day, "period": step}
     return list(run(connection, "observe/read_periods", params))

@@ -43,6 +43,8 @@ class Blocker:
     """An unfinished job that keeps ``gate`` closed.
 
     Attributes:
+        held_by: the gate at which it is itself blocked, if any.
+        locked_by: the worker that is running it, if any.
         has_lingered: it first started, or finished its latest step, more than half of its queue's
             target ago, and it is not waiting in a step.
     """
@@ -208,20 +210,24 @@ class ScheduledName:
 def list_blocked_jobs(
     connection: Executor, *, gates_each: int, most: int, tenants: Collection[int] | None = None
 ) -> list[BlockedJobs]:
-    """Return the blocked jobs that are due."""
+    """Return the blocked jobs that are due.
+
+    It visits ``gates_each`` gates of each limit, each breaker and each other kind of gate, and
+    reads about ``most`` jobs in all.
+    """
     tenant_ids = None if tenants is None else list(tenants)
     params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": tenant_ids}
     return fetch_rows(connection, "observe/list_blocked_jobs", params, BlockedJobs)
 
 
 def list_blockers(connection: Executor, gates: Collection[str], *, most: int) -> list[Blocker]:
-    """Return the jobs that keep gates closed."""
+    """Return the jobs that keep gates closed, up to ``most`` for each gate."""
     params = {"gates": sorted(gates), "most": most, "target": TARGET}
     return fetch_rows(connection, "observe/list_blockers", params, Blocker) if gates else []
 
 
 def list_limit_rules(connection: Executor, names: Collection[str]) -> list[LimitRule]:
-    """Return what limits allow."""
+    """Return what limits allow. Each of ``names`` is ``NAME`` or ``NAME/KEY``."""
     params = {"names": sorted(names)}
     return fetch_rows(connection, "observe/list_limit_rules", params, LimitRule) if names else []
 
@@ -235,7 +241,10 @@ def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
 def list_gate_errors(
     connection: Executor, gates: Collection[str], *, since: datetime, most: int
 ) -> list[GateError]:
-    """Return the recent errors of the jobs that are blocked at gates."""
+    """Return the recent errors of the jobs that are blocked at gates.
+
+    It reads ``most`` jobs at each gate, and as many attempts of each job.
+    """
     params = {"gates": sorted(gates), "since": since, "most": most}
     return fetch_rows(connection, "observe/list_gate_errors", params, GateError) if gates else []
 
@@ -249,7 +258,11 @@ def list_failures(
     limit: int,
     tenants: Collection[int] | None,
 ) -> list[Failures]:
-    """Return the recent failures by error and job name."""
+    """Return the recent failures by error and job name.
+
+    It returns up to ``limit`` errors, and reads the ``most`` latest attempts of each. With
+    ``tenants``, it looks for theirs among each error's ``examined`` latest attempts.
+    """
     params = {
         "since": since,
         "most": most,
@@ -262,7 +275,7 @@ def list_failures(
 
 
 def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) -> list[QuietBatch]:
-    """Return the batches that may be stalled."""
+    """Return the batches that may be stalled, among the ``walked`` oldest ids."""
     params = {"since": since, "walked": walked, "target": TARGET}
     return fetch_rows(connection, "observe/list_quiet_batches", params, QuietBatch)
 
@@ -270,7 +283,7 @@ def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) ->
 def list_skipped_schedules(
     connection: Executor, *, skips: int, limit: int
 ) -> list[SkippedSchedule]:
-    """Return the schedules that keep being skipped."""
+    """Return the schedules whose latest ``skips`` times, or more, were skipped."""
     params = {"skips": skips, "target": TARGET, "limit": limit}
     return fetch_rows(connection, "observe/list_skipped_schedules", params, SkippedSchedule)
 

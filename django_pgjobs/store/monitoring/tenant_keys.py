@@ -24,6 +24,9 @@ def read_keys_of_jobs(connection: Executor, ids: Collection[int]) -> list[Stored
 def search_tenant_keys(
     connection: Executor, tenants: Collection[int], *, most: int
 ) -> list[StoredKey]:
-    """Return the keys that are stored with the newest jobs and the schedules of some tenants."""
+    """Return the keys that are stored with the newest jobs and the schedules of some tenants.
+
+    It examines up to ``most`` unfinished jobs, because no index of theirs starts with the tenant.
+    """
     params = {"tenants": list(tenants), "most": most}
     return fetch_rows(connection, "observe/search_tenant_keys", params, StoredKey)

@@ -2,7 +2,8 @@
 
 These queries supply the health check. Each reads a bounded number of rows, which ``most`` or
 ``walked`` sets, and ``has_more`` says that the bound was reached. ``target`` is the target wait
-time of the jobs' queue.
+time of the jobs' queue. The searches for snoozing and denied jobs examine the ``walked`` oldest
+jobs, and as many of those that are due next.
 
 A job is *denied* when it is requeued because it got no database connection or no child process.
 """
@@ -165,7 +166,11 @@ def find_earliest_start(connection: Executor, *, snoozes: int, walked: int) -> d
 def list_snoozing_jobs(
     connection: Executor, *, snoozes: int, walked: int, since: datetime
 ) -> list[SnoozingJobs]:
-    """Return the jobs that keep snoozing."""
+    """Return the jobs that keep snoozing.
+
+    Each has at least ``snoozes`` snoozes among twice as many of its latest attempts. They are
+    compared with the jobs that have completed after ``since``.
+    """
     params = {"snoozes": snoozes, "walked": walked, "since": since, "target": TARGET}
     params["started"] = find_earliest_start(connection, snoozes=snoozes, walked=walked)
     if params["started"] is None:
@@ -176,8 +181,10 @@ def list_snoozing_jobs(
 def list_interrupted_jobs(
     connection: Executor, *, times: int, walked: int
 ) -> list[InterruptedJobs]:
-    """Return the jobs that keep being requeued."""
-    # Each has been requeued at least ``times`` times since it last made progress or snoozed.
+    """Return the jobs that keep being requeued.
+
+    Each has been requeued at least ``times`` times since it last made progress or snoozed.
+    """
     params = {"times": times, "walked": walked}
     return fetch_rows(connection, "observe/list_interrupted_jobs", params, InterruptedJobs)
 

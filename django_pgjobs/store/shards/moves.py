@@ -21,7 +21,10 @@ MOVE: Final = "pgjobs move"
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """Two jobs, or a job and a batch, that have to be on one shard."""
+    """Two jobs, or a job and a batch, that have to be on one shard.
+
+    ``must_stay`` means that the other one is a job that doesn't move with the tenant.
+    """
 
     id: int
     other_id: int
@@ -92,7 +95,7 @@ def take_jobs(connection: Executor, ids: Sequence[int]) -> JobRows:
 
 
 def put_jobs(connection: Executor, rows: JobRows) -> list[int]:
-    """Write jobs; return those whose key is taken."""
+    """Insert the rows of ``take_jobs``. Return the jobs that lost their key to a job here."""
     return fetch_values(connection, "move/put_jobs", asdict(rows))
 
 
