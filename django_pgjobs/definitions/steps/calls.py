@@ -63,6 +63,7 @@ class Call:
     atomic: bool
     max_attempts: int | None
     backoff: BackoffPolicy | None
+    # The function has succeeded, but its result can't be stored.
     _is_unstorable: bool = False
 
     @uninterruptible
@@ -139,6 +140,15 @@ class Call:
     def _enter(self) -> Step:
         """Validate the options and look the step up. Prepare it to run, unless it has finished."""
         _check_function(self.name, self.function)
+        self._check_retry_options()
+        step = self.journal.enter(self.name, "step")
+        if step.result is not None:
+            return step
+        runs_once = self.max_attempts == 1 and not self.atomic and get_settings().strict_steps
+        return self.journal.start(step, runs_once=runs_once)
+
+    def _check_retry_options(self) -> None:
+        """Raise StepError if ``max_attempts`` or ``backoff`` is invalid."""
         max_tries = self.max_attempts
         backoff = self.backoff
         has_retry_options = max_tries is not None or backoff is not None
@@ -148,15 +158,11 @@ class Call:
                 f"not {short_repr(max_tries)}."
             )
         if not (backoff is None or isinstance(backoff, Backoff) or callable(backoff)):
+            # Anything else must be a duration.
             try:
                 checked_delay(backoff, "backoff")
             except (TypeError, ValueError) as error:
                 raise StepError(f"Step {short_repr(self.name)} is invalid: {error}") from None
-        step = self.journal.enter(self.name, "step")
-        if step.result is not None:
-            return step
-        runs_once = max_tries == 1 and not self.atomic and get_settings().strict_steps
-        return self.journal.start(step, runs_once=runs_once)
 
     def _fail(self, step: Step, error: Exception) -> NoReturn:
         """Suspend the job until the step's next try, or raise its error."""
@@ -261,7 +267,9 @@ class Call:
             policy = error.delay
         if (delay := chosen_delay(policy, try_number, error)) is not None:
             return delay
-        return longest_backoff(*backoff_bounds(policy), try_number) * random.random()  # noqa: S311
+        # Exponential backoff with full jitter.
+        base, cap = backoff_bounds(policy)
+        return longest_backoff(base, cap, try_number) * random.random()  # noqa: S311
 
 
 async def _await_shielded(record: Awaitable[Step]) -> Step:

@@ -56,6 +56,7 @@ class FailureRecords(Records):
 
     def forget_start(self, step: Step, error: BaseException | None) -> Step:
         """Let a step that runs at most once start again, if ``error`` is a snooze."""
+        # A LimitExhausted is a Snooze too, and may be inside an exception group.
         if step.is_started and error and isinstance(find_limit_exhausted(error) or error, Snooze):
             return self.open(replace(step, is_started=False))
         return step
@@ -63,6 +64,7 @@ class FailureRecords(Records):
     def _raise_stored_failure(self, step: Step) -> None:
         """Raise a step's recorded failure, or one that the last attempt's handler never got."""
         stored_error = self.decrypt(step.name, step.error or "{}")
+        # _save_unreceived_failures() sets "is_held".
         if step.result == FAILED or stored_error.get("is_held"):
             error, substitute_class = rebuild_with_stand_in(stored_error)
             # If the error's class isn't loaded, a base class is raised. Tell operators which.
@@ -88,7 +90,10 @@ class FailureRecords(Records):
     ) -> bool:
         """Return whether the handler's ``error`` is a final failure, or wraps one.
 
-        ``unrecorded`` has the failures that weren't recorded yet when the handler ended.
+        Args:
+            cause_ids: The result of ``ids_in_chain(error)``.
+            unrecorded: The failures that weren't recorded yet when the handler ended.
+            is_interrupted: The handler was stopped before it could react to them.
         """
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
         raised_ids = set(map(id, raised))
@@ -139,7 +144,8 @@ class FailureRecords(Records):
     def _save_unreceived_failures(self) -> None:
         """Store the failures that the handler hasn't received, for the next attempt to raise."""
         for failure in self._failures.values():
-            if not (failure.has_reached_handler or failure.step.result):
+            is_recorded = bool(failure.step.result)
+            if not failure.has_reached_handler and not is_recorded:
                 self.save_failure(
                     failure.step, failure.error, is_held=True, is_final=failure.is_final
                 )

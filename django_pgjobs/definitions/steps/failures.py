@@ -80,7 +80,8 @@ def rebuild_with_stand_in(stored: dict[str, Any]) -> tuple[BaseException, str | 
     reader = _Reader()
     error = reader.rebuild(stored)
     path, _ = reader.find_classes(stored)
-    return error, None if path == stored["classes"][0] else path
+    is_original_class = path == stored["classes"][0]
+    return error, None if is_original_class else path
 
 
 class _Writer:

@@ -1,11 +1,9 @@
 """The journal: decides whether a step may run, so that a replay takes the path of the first run.
 
 A handler always runs from the top. A step that is in the journal returns its stored result, and
-any other step runs and is added. A *wait* is a step that suspends the job, such as ``sleep``. A
-*branch* is one of the concurrent steps or waits of an async handler.
-
-``JobContext`` passes each step or wait to ``call``, during which ``enter`` looks it up. The worker
-calls ``settle`` once the handler has ended. The base classes do the reading and writing.
+any other step runs and is added. A *wait*, such as ``sleep``, is stored like a step, but suspends
+the job instead of calling a function. ``Step.kind`` is "step" for all others. A *branch* is one of
+the concurrent steps or waits of an async handler.
 
 Suppose that the step "charge" raises CardDeclined. That is a *failure* of the step:
 
@@ -16,6 +14,8 @@ Suppose that the step "charge" raises CardDeclined. That is a *failure* of the s
 Any other exception from a step or a wait, such as a suspension or a StepError, *halts* the
 attempt. A replay would not raise it, so the handler must not continue past it: its next step, or
 its return, raises it again. A suspension also replaces any error that follows it.
+
+The base class ``Records`` reads and writes the steps, and ``FailureRecords`` tracks the failures.
 """
 
 from __future__ import annotations
@@ -67,11 +67,16 @@ _ALWAYS_HALTING: Final = (StepError, Suspended)
 class Journal(FailureRecords):
     """The steps of one attempt.
 
+    ``JobContext`` runs each step or wait inside ``call``, which notes how it ends. In there,
+    calls.py or waits.py looks it up with ``enter``. If a step has no result yet, calls.py goes on
+    with ``start``, and calls its function inside ``running``. Once the handler has ended, the
+    worker calls ``settle``.
+
     Attributes:
         reached: The names of the steps and waits that the handler has called.
 
     Args:
-        last_step: Suspend the attempt as soon as this step is recorded, to simulate a crash.
+        last_step: Tests simulate a crash by suspending the job as soon as this step is recorded.
     """
 
     def __init__(self, context: JobContext, last_step: str | None = None) -> None:
@@ -85,12 +90,16 @@ class Journal(FailureRecords):
         self._steps_about_to_run: dict[str, Step] = {}
         self._longest_step = timedelta(0)
         self._failures: dict[str, Failure] = {}
+        # The first exception that has halted the attempt.
         self._halt: Halt | None = None
         # Whether a step, and not only a wait, has suspended the attempt.
         self._is_suspended_by_step = False
         # The finished steps that the handler has yet to replay, numbered as they finished.
         self._steps_to_replay: dict[str, int] = {}
+        # Numbers the results of an async handler's new steps as they finish.
         self._new_result_turns = itertools.count()
+
+    # Run a step or a wait, and note what the handler gets from it.
 
     def call(self, name: str, function: Callable[[], T]) -> T:
         """Run a step or a wait for the handler."""
@@ -104,8 +113,9 @@ class Journal(FailureRecords):
         with self._tracking_outcome(name):
             try:
                 with suppress(Deferred):
-                    # A new step raises Deferred until the other branches have replayed theirs.
                     return await self._branches.run(partial(deferrable, function), rank)
+                # The step is new, and had to wait while the other branches replayed their stored
+                # steps. Now run it.
                 return await self._branches.run(function, rank)
             except Exception as error:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
@@ -116,13 +126,66 @@ class Journal(FailureRecords):
                     raise self._suspension from None
                 raise
 
-    def suspend(self, name: str, delay: timedelta) -> NoReturn:
-        """End the attempt, to continue after ``delay`` at the latest."""
-        self._is_suspended_by_step |= name in self._running
-        super().suspend(name, delay)
+    @contextmanager
+    def _tracking_outcome(self, name: str) -> Iterator[None]:
+        """Note the result or the exception that a step or a wait passes to the handler."""
+        if isinstance(name, str):
+            self.reached.add(self._stored_name(name))
+        try:
+            yield
+        except (Exception, Suspended) as error:
+            self._note_exception(name, error)
+            raise
+        self._note_result(name)
+
+    def _note_exception(self, name: str, error: BaseException) -> None:
+        """Note that the handler gets a step's failure, or an exception that halts it."""
+        failures = self._failures_with(error)
+        for failure in failures:
+            failure.has_reached_handler = True
+            self._steps_to_replay.pop(failure.step.name, None)
+            # Direct further output to the section after this step.
+            self._section_after_step = Section(failure.step.position)
+            self.failed_positions.add(failure.step.position)
+        # A timeout needs no halt, because raise_if_timed_out() raises it again.
+        halts = not failures and not isinstance(error, JobTimeout)
+        if halts and self._halt is None:
+            self._halt = Halt(error, name)
+        if isinstance(error, Suspended):
+            # Drop further output: a finally block writes it again when the job really ends.
+            self._section_after_step = None
+
+    def _note_result(self, name: str) -> None:
+        """Note that the handler is about to get the result of a step or a wait."""
+        stored_name = self._stored_name(name)
+        self._steps_to_replay.pop(stored_name, None)
+        # Direct further output to the section after this step. A step that middleware has repeated
+        # is stored under its first name, without "#2".
+        if step := self._steps.get(stored_name) or self._steps.get(name):
+            self._section_after_step = Section(step.position)
+
+    def _rank(self, name: str, error: object) -> Rank:
+        """Return the rank that decides when an async handler gets a call's result or ``error``."""
+        if error is None:
+            if (index := self._steps_to_replay.get(self._stored_name(name))) is not None:
+                return Rank(branches.STORED_RESULT, turn=index)
+            return Rank(branches.NEW_RESULT, turn=next(self._new_result_turns))
+        if failures := self._failures_with(error):
+            step = failures[0].step
+            category = branches.STORED_FAILURE if step.result else branches.NEW_ERROR
+            return Rank(category, position=step.position)
+        if isinstance(error, Deferred):
+            return Rank(branches.DEFERRED_STEP)
+        return Rank(branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR)
+
+    # Look a step or a wait up, and decide whether it may begin.
 
     def enter(self, name: str, kind: str, awaited_id: int | None = None) -> Step:
-        """Return the stored step with this name or a new one, or raise its recorded failure."""
+        """Return the stored step with this name or a new one, or raise its recorded failure.
+
+        ``awaited_id`` is the id of the job or batch that a wait is for.
+        """
+        self._lift_halt_for_retry(name)
         self._check_call(name)
         if not self._is_loaded:
             self._load_for_replay()
@@ -136,213 +199,22 @@ class Journal(FailureRecords):
             self._check_may_begin(step)
         self._used_names.add(step.name)
         self._raise_stored_failure(step)
-        return replace(step, error=None, time_left=None) if kind == "step" else step
-
-    def _load_for_replay(self) -> None:
-        """Read the stored steps, and note which of them have yet to be replayed."""
-        self.persist(self._load)
-        finished_names = [
-            step.name
-            for step in self._steps.values()
-            if step.result and not step.stopped_early and step.name not in self._used_names
-        ]
-        self._steps_to_replay = {name: index for index, name in enumerate(finished_names)}
-
-    def start(self, step: Step, *, runs_once: bool) -> Step:
-        """Prepare to call a step's function. Only the unusual cases below write to the database.
-
-        ``runs_once`` means that the step must not start twice, so its start is stored first.
-        """
-        if runs_once and step.is_started:
-            self.context._step_error = StepError(
-                f"Step {step.name!r} of job {self.job_id} has already been started. It has "
-                "max_attempts=1, so it will not run again. Check what it has done before you "
-                "retry the job, which runs the step again."
-            )
-            # Suspend, because the handler could catch the error. settle() raises it afterward.
-            self._is_suspended_by_step = True
-            self.suspend(step.name, timedelta(0))
-        # Store the start of a step that runs once, or clear an earlier attempt's flags.
-        if runs_once or step.is_started or step.stopped_early or step.is_unreached:
-            return self.open(replace(step, is_started=runs_once))
+        if kind == "step":
+            # Drop the error and the backoff of an earlier try.
+            return replace(step, error=None, time_left=None)
         return step
 
-    @contextmanager
-    def running(self, step: Step) -> Iterator[None]:
-        """Mark the block that calls a step's function and records it."""
-        token = enclosing_step.set(step.name)
-        start_time = time.perf_counter()
-        self._running[step.name] = step.position
-        try:
-            yield
-        finally:
-            self._running.pop(step.name, None)
-            duration = timedelta(seconds=time.perf_counter() - start_time)
-            self._longest_step = max(self._longest_step, duration)
-            enclosing_step.reset(token)
-
-    def has_timed_out(self) -> bool:
-        """Return whether the job has timed out."""
-        return has_timed_out(self.context)
-
-    def raise_if_timed_out(self) -> None:
-        """Raise JobTimeout if the job has timed out, unless it keeps its partial work."""
-        if self.has_timed_out() and not self.context._keeps_partial_work:
-            raise JobTimeout
-
-    def settle(self, error: BaseException | None) -> None:
-        """Store the remaining failures, after the handler has returned or raised ``error``."""
-        self._settle(error, self._suspension_before(error))
-
-    def _suspension_before(self, error: BaseException | None) -> Suspended | None:
-        """Return the suspension that came before the handler's ``error``, and replaces it.
-
-        The suspension may be the error's cause. With ``gather(return_exceptions=True)``, for
-        example, the handler gets it in place of a result, and fails when it uses that.
-        """
-        if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
-            return None
-        if self._halt is None or self.has_timed_out():
-            return None
-        # A step's failure reaches the handler before the waits of other branches, so it stands,
-        # unless another step has suspended the job.
-        if self._comes_from_step(error) and not self._is_suspended_by_step:
-            return None
-        return find_suspension(self._halt.error)
-
-    def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
-        """Store the attempt's failures and open steps, and raise what replaces ``error``."""
-        error = suspension or find_suspension(error) or error
-        failures = self._unrecorded_failures()
-        if self._suspension and isinstance(error, Suspended | None):
-            # The next attempt raises the failures that the handler hasn't received yet.
-            self._save_unreceived_failures()
-        cause_ids = ids_in_chain(error)
-        is_interrupted = self._was_interrupted(error)
-        has_ended_with_failure = any(id(failure.error) in cause_ids for failure in failures)
-        if is_interrupted or has_ended_with_failure:
-            # The handler has not continued past these failures, so their steps run again.
-            self._save_for_display(failures, error)
-        else:
-            self._record_failures(failures)
-            self._resume_at_once_if_partial()
-        if self._is_final_failure(error, cause_ids, failures, is_interrupted=is_interrupted):
-            # This tells the worker not to retry the job.
-            self.context._final_error = error
-        # Store the steps that didn't get to run, so that we can tell if a replay misses them.
-        with suppress(Error, LeaseLost):
-            for step in self._postponed_steps(error):
-                self.open(step)
-        self._mark_fatal_failures(error, cause_ids)
-        # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
-        # has returned although the attempt was halted, raise that too.
-        if replacement := self.context._step_error or suspension:
-            raise replacement
-        if error is None:
-            self.raise_if_halted()
-
-    def _was_interrupted(self, error: BaseException | None) -> bool:
-        """Return whether the handler was stopped before it could react to its steps' failures."""
-        if self.has_timed_out() or not isinstance(error, Exception | Suspended | None):
-            return True
-        # Concurrent steps may have failed too, while gather() raised only the exception that
-        # halts the attempt.
-        return self._halt is not None and not isinstance(self._halt.error, Suspended)
-
-    async def asettle(self, error: BaseException | None) -> None:
-        """Like ``settle``, after waiting for the steps that have begun."""
-        suspension = self._suspension_before(error)
-        if self._branches is not None:
-            await self._branches.close()
-        # Use a thread only if there may be something to write.
-        if self._failures or self._postponed_steps(error):
-            await sync_to_async(self._settle)(error, suspension)
-        else:
-            self._settle(error, suspension)
-
-    def abort(self) -> None:
-        """Cancel the running async steps. Call this in their event loop."""
-        if self._branches is not None:
-            self._branches.abort()
-
-    def raise_if_halted(self) -> None:
-        """Raise if the handler goes on although the attempt was halted."""
-        if self._halt is None:
-            return
-        error = self._halt.error
-        name = self._halt.step_name
-        # Raise the halting exception again. Calling a step in a finally block or in another branch
-        # is no mistake after a suspension: that step runs when the job is resumed.
-        if not isinstance(error, Suspended) or self._branches or find_suspension(sys.exception()):
-            raise error
-        raise StepError(
-            f"Job {self.job_id} was suspended at {name!r}, but its handler went on. Don't catch "
-            "BaseException or use a bare except around a wait without raising the exception again."
-        )
-
-    @contextmanager
-    def _tracking_outcome(self, name: str) -> Iterator[None]:
-        """Note the result or the exception that a step or a wait passes to the handler."""
-        if isinstance(name, str):
-            self.reached.add(self._stored_name(name))
-        try:
-            yield
-        except (Exception, Suspended) as error:
-            failures = self._failures_with(error)
-            for failure in failures:
-                failure.has_reached_handler = True
-                self._steps_to_replay.pop(failure.step.name, None)
-                # Direct further output to the section after this step.
-                self._section_after_step = Section(failure.step.position)
-                self.failed_positions.add(failure.step.position)
-            # Any other exception halts the attempt, except a timeout: raise_if_timed_out() raises
-            # that again.
-            if not (failures or self._halt or isinstance(error, JobTimeout)):
-                self._halt = Halt(error, name)
-            if isinstance(error, Suspended):
-                # Drop further output: a finally block writes it again when the job really ends.
-                self._section_after_step = None
-            raise
-        stored_name = self._stored_name(name)
-        self._steps_to_replay.pop(stored_name, None)
-        # Direct further output to the section after this step. A step that middleware has repeated
-        # is stored under its first name, without "#2".
-        if step := self._steps.get(stored_name) or self._steps.get(name):
-            self._section_after_step = Section(step.position)
-
-    def _rank(self, name: str, error: object) -> Rank:
-        """Return the rank that decides when an async handler gets the outcome of a call."""
-        if error is None:
-            if (index := self._steps_to_replay.get(self._stored_name(name))) is not None:
-                return Rank(branches.STORED_RESULT, turn=index)
-            return Rank(branches.NEW_RESULT, turn=next(self._new_result_turns))
-        if failures := self._failures_with(error):
-            step = failures[0].step
-            category = branches.STORED_FAILURE if step.result else branches.NEW_ERROR
-            return Rank(category, position=step.position)
-        if isinstance(error, Deferred):
-            return Rank(branches.DEFERRED_STEP)
-        return Rank(branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR)
-
-    def _postponed_steps(self, error: BaseException | None) -> list[Step]:
-        """Return the steps that the attempt leaves for the next one, and has not stored."""
-        # A job that has recorded nothing starts over, and its arguments can still be replaced.
-        if not self._steps or (error is None and self._halt is None):
-            return []
-        # Storing them needs the ORM thread, which may be stuck in an interrupted step.
-        if self._branches and (self.has_timed_out() or isinstance(error, CancelledError)):
-            return []
-        return [step for name, step in self._steps_about_to_run.items() if name not in self._steps]
+    def _lift_halt_for_retry(self, name: str) -> None:
+        """Let the handler call the step that has halted it again. That isn't going past it."""
+        halt = self._halt
+        if halt and halt.step_name == name and not isinstance(halt.error, _ALWAYS_HALTING):
+            self._halt = None
+            # Read the steps again, because this one may have been committed despite the error.
+            self._is_loaded = False
+            self._used_names.discard(self._stored_name(name))
 
     def _check_call(self, name: str) -> None:
         """Raise if the handler may not call this step or wait now."""
-        halt = self._halt
-        if halt and halt.step_name == name and not isinstance(halt.error, _ALWAYS_HALTING):
-            # The handler tries the same step again, which is not continuing past it. Read the
-            # steps again, because that step may have been committed despite the error.
-            self._halt = None
-            self._is_loaded = False
-            self._used_names.discard(self._stored_name(name))
         self.raise_if_halted()
         if problem := name_problem(name):
             raise StepError(problem)
@@ -357,8 +229,38 @@ class Journal(FailureRecords):
                 "Instead of @job(atomic=True) or transaction.atomic(), use step(…, atomic=True)."
             )
 
+    def raise_if_halted(self) -> None:
+        """Raise if the handler goes on although the attempt was halted."""
+        if self._halt is None:
+            return
+        error = self._halt.error
+        name = self._halt.step_name
+        if not isinstance(error, Suspended):
+            raise error
+        # After a suspension, calling a step is no mistake in another branch, or in a finally block
+        # that the suspension is passing through. That step runs when the job is resumed.
+        if self._branches or find_suspension(sys.exception()):
+            raise error
+        raise StepError(
+            f"Job {self.job_id} was suspended at {name!r}, but its handler went on. Don't catch "
+            "BaseException or use a bare except around a wait without raising the exception again."
+        )
+
+    def _load_for_replay(self) -> None:
+        """Read the stored steps, and note which of them have yet to be replayed."""
+        self.persist(self._load)
+        finished_names = [
+            step.name
+            for step in self._steps.values()
+            if step.result and not step.stopped_early and step.name not in self._used_names
+        ]
+        self._steps_to_replay = {name: index for index, name in enumerate(finished_names)}
+
     def _stored_name(self, base_name: str) -> str:
-        """Return a step's name in the journal: "name#2" if it is used again after a failure."""
+        """Return a step's name in the journal, which is normally the one that the handler gave.
+
+        A handler may catch the failure of "charge" and call it again. That is the step "charge#2".
+        """
         name = base_name
         count = 1
         while name in self._used_names and name in self._failures:
@@ -420,11 +322,12 @@ class Journal(FailureRecords):
     def _suspend_if_unready(self, step: Step) -> None:
         """Suspend the job during a backoff or a shutdown, or if the step might time out."""
         context = self.context
-        backoff = max(step.time_left or timedelta(0), timedelta(0))
-        if backoff and not (self._branches and self._unfinished_count > 1):
-            # Skip the backoff. With no other unfinished branch to resume the job early, an
-            # operator must have resumed it.
-            backoff = timedelta(0)
+        # If a failed step's backoff isn't over, something has resumed the job early. Another
+        # unfinished branch may have, and then this step must go on waiting. Otherwise it was an
+        # operator, who wants the step to run now.
+        backoff = timedelta(0)
+        if self._branches and self._unfinished_count > 1:
+            backoff = max(step.time_left or timedelta(0), timedelta(0))
         # The attempt's first step always begins, or the job might never advance.
         until_timeout = context.time_left if self.finished_steps else None
         may_time_out = (
@@ -435,6 +338,41 @@ class Journal(FailureRecords):
             self._is_suspended_by_step = True
             self.suspend(step.name, backoff)
 
+    # Call a step's function, or stop.
+
+    def start(self, step: Step, *, runs_once: bool) -> Step:
+        """Prepare to call a step's function. Only the unusual cases below write to the database.
+
+        ``runs_once`` means that the step must not start twice, so its start is stored first.
+        """
+        if runs_once and step.is_started:
+            self.context._step_error = StepError(
+                f"Step {step.name!r} of job {self.job_id} has already been started. It has "
+                "max_attempts=1, so it will not run again. Check what it has done before you "
+                "retry the job, which runs the step again."
+            )
+            # Suspend, because the handler could catch the error. settle() raises it afterward.
+            self._is_suspended_by_step = True
+            self.suspend(step.name, timedelta(0))
+        # Store the start of a step that runs once, or clear an earlier attempt's flags.
+        if runs_once or step.is_started or step.stopped_early or step.is_unreached:
+            return self.open(replace(step, is_started=runs_once))
+        return step
+
+    @contextmanager
+    def running(self, step: Step) -> Iterator[None]:
+        """Mark the block that calls a step's function and records it."""
+        token = enclosing_step.set(step.name)
+        start_time = time.perf_counter()
+        self._running[step.name] = step.position
+        try:
+            yield
+        finally:
+            self._running.pop(step.name, None)
+            duration = timedelta(seconds=time.perf_counter() - start_time)
+            self._longest_step = max(self._longest_step, duration)
+            enclosing_step.reset(token)
+
     def _note(self, step: Step) -> Step:
         """Remember a step that was just stored, and simulate a crash if it is ``last_step``."""
         super()._note(step)
@@ -443,3 +381,117 @@ class Journal(FailureRecords):
             self._failures.clear()
             self.suspend(step.name, timedelta(0))
         return step
+
+    def suspend(self, name: str, delay: timedelta) -> NoReturn:
+        """End the attempt, to continue after ``delay`` at the latest."""
+        # Only a step is ever running, and a wait is not.
+        if name in self._running:
+            self._is_suspended_by_step = True
+        super().suspend(name, delay)
+
+    def has_timed_out(self) -> bool:
+        """Return whether the job has timed out."""
+        return has_timed_out(self.context)
+
+    def raise_if_timed_out(self) -> None:
+        """Raise JobTimeout if the job has timed out, unless it keeps its partial work."""
+        if self.has_timed_out() and not self.context._keeps_partial_work:
+            raise JobTimeout
+
+    def abort(self) -> None:
+        """Cancel the running async steps. Call this in their event loop."""
+        if self._branches is not None:
+            self._branches.abort()
+
+    # End the attempt.
+
+    def settle(self, error: BaseException | None) -> None:
+        """Store what is left to store, after the handler has returned or raised ``error``.
+
+        If the handler has swallowed an exception that halts the attempt, this may raise it.
+        """
+        self._settle(error, self._suspension_before(error))
+
+    async def asettle(self, error: BaseException | None) -> None:
+        """Like ``settle``, after waiting for the steps that have begun."""
+        suspension = self._suspension_before(error)
+        if self._branches is not None:
+            await self._branches.close()
+        # Use a thread only if there may be something to write.
+        if self._failures or self._postponed_steps(error):
+            await sync_to_async(self._settle)(error, suspension)
+        else:
+            self._settle(error, suspension)
+
+    def _suspension_before(self, error: BaseException | None) -> Suspended | None:
+        """Return the suspension that came before the handler's ``error``, and replaces it.
+
+        The suspension may be the error's cause. With ``gather(return_exceptions=True)``, for
+        example, the handler gets it in place of a result, and fails when it uses that.
+        """
+        if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
+            return None
+        if self._halt is None or self.has_timed_out():
+            return None
+        # A step's failure reaches the handler before the waits of other branches, so it stands,
+        # unless another step has suspended the job.
+        if self._comes_from_step(error) and not self._is_suspended_by_step:
+            return None
+        return find_suspension(self._halt.error)
+
+    def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
+        """Store the attempt's failures and open steps, and raise what replaces ``error``.
+
+        ``suspension`` is the result of ``_suspension_before``.
+        """
+        # From here on, ``error`` is what really ends the attempt. An exception group may hold a
+        # suspension, for example.
+        error = suspension or find_suspension(error) or error
+        failures = self._unrecorded_failures()
+        if self._suspension and isinstance(error, Suspended | None):
+            # The next attempt raises the failures that the handler hasn't received yet.
+            self._save_unreceived_failures()
+        cause_ids = ids_in_chain(error)
+        is_interrupted = self._was_interrupted(error)
+        has_ended_with_failure = any(id(failure.error) in cause_ids for failure in failures)
+        if is_interrupted or has_ended_with_failure:
+            # The handler has not continued past these failures, so their steps run again.
+            self._save_for_display(failures, error)
+        else:
+            self._record_failures(failures)
+            self._resume_at_once_if_partial()
+        if self._is_final_failure(error, cause_ids, failures, is_interrupted=is_interrupted):
+            # This tells the worker not to retry the job.
+            self.context._final_error = error
+        # Store the steps that didn't get to run, so that we can tell if a replay misses them.
+        with suppress(Error, LeaseLost):
+            for step in self._postponed_steps(error):
+                self.open(step)
+        self._mark_fatal_failures(error, cause_ids)
+        # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
+        # has returned although the attempt was halted, raise that too.
+        if replacement := self.context._step_error or suspension:
+            raise replacement
+        if error is None:
+            self.raise_if_halted()
+
+    def _was_interrupted(self, error: BaseException | None) -> bool:
+        """Return whether the handler was stopped before it could react to its steps' failures."""
+        if self.has_timed_out() or not isinstance(error, Exception | Suspended | None):
+            return True
+        # Concurrent steps may have failed too, while gather() raised only the exception that
+        # halts the attempt.
+        return self._halt is not None and not isinstance(self._halt.error, Suspended)
+
+    def _postponed_steps(self, error: BaseException | None) -> list[Step]:
+        """Return the steps that the attempt leaves for the next one, and has not stored."""
+        # A job that has recorded nothing starts over, and its arguments can still be replaced.
+        if not self._steps:
+            return []
+        has_succeeded = error is None and self._halt is None
+        if has_succeeded:
+            return []
+        # Storing them needs the ORM thread, which may be stuck in an interrupted step.
+        if self._branches and (self.has_timed_out() or isinstance(error, CancelledError)):
+            return []
+        return [step for name, step in self._steps_about_to_run.items() if name not in self._steps]

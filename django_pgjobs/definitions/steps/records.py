@@ -109,17 +109,21 @@ class Records:
         self._steps: dict[str, Step] = {}
         # Whether _steps matches the database. On a job's first claim, there is nothing to read.
         self._is_loaded = context.claims == 1
+        # The highest position so far. Steps are numbered in the order in which they are reached.
         self._last_position = 0
         # The bytes that the stored steps take.
         self._size = 0
         # How many steps and waits were open or had stopped early when they were last read.
         self._unfinished_count = 0
+        # Whether the job's row had a cancellation request when a step was last saved.
         self._cancel_requested = False
         # Whether a part of a recorded exception could not be stored.
         self._has_partial_failure = False
+        # The exception that has suspended this attempt, if any. Concurrent waits share it.
         self._suspension: Suspended | None = None
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
+        # The concurrent steps and waits. None until the handler awaits its first one.
         self._branches: Branches | None = None
         # Where output outside of steps goes: the section after the last step whose result or error
         # the handler has received. None drops that output.
@@ -153,7 +157,8 @@ class Records:
         """
         name = enclosing_step.get() or _calling_step.get()
         running = list(self._running)
-        if name is None and (is_foreign_thread or not self._branches) and len(running) == 1:
+        may_work_for_step = is_foreign_thread or not self._branches
+        if name is None and may_work_for_step and len(running) == 1:
             (name,) = running
         position = self._running.get(name or "")
         return self._section_after_step if position is None else Section(position, in_step=True)
@@ -201,7 +206,7 @@ class Records:
                 except Suspended as suspension:
                     raise suspension from error
             # The handler can't go on if it has lost the state of its session, such as an advisory
-            # lock.
+            # lock. A connection remembers the session in which such state was set.
             if session is getattr(self.connection, "pgjobs_changed_session", None):
                 raise
             # Go on only if the connection was lost while recording or committing.
@@ -231,14 +236,20 @@ class Records:
         self._note(step)
 
     def open(self, step: Step, *, is_unstorable: bool = False) -> Step:
-        """Store and return a step without an outcome."""
+        """Store and return a step without an outcome.
+
+        ``is_unstorable`` notes that its function has succeeded, but the result can't be stored.
+        """
         step = replace(step, result=None, error=None, stopped_early=False, is_unreached=False)
         self.persist(partial(self._write_open_step, step, is_unstorable=is_unstorable))
         self._steps[step.name] = step
         return step
 
     def mark(self, statement: Callable[..., None], *arguments: object) -> None:
-        """Write a mark that only informs operators, so its failure must not end the attempt."""
+        """Write a mark that only informs operators, so its failure must not end the attempt.
+
+        ``statement`` is a function of store/step_marks.py.
+        """
         with suppress(Error):
             self.persist(
                 lambda: statement(self.connection, self.job_id, self.fence_token, *arguments)
@@ -306,8 +317,9 @@ class Records:
         return self._owner.encrypt(step.name, text, encrypts=encrypts)
 
     def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
-        key = self.job_id, self.fence_token
-        if not open_step(self.connection, *key, step, is_unstorable=is_unstorable):
+        if not open_step(
+            self.connection, self.job_id, self.fence_token, step, is_unstorable=is_unstorable
+        ):
             raise self.lost()
 
     def _save(self, step: Step, started: float | None) -> None:

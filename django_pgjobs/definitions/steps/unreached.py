@@ -67,6 +67,7 @@ def report_unreached_steps(context: JobContext) -> None:
         and not (journal and step.name in journal.reached)
         and not context._is_skipped(step.name)  # noqa: SLF001
     ]
+    # Write the marks even without names, if an earlier attempt has left some to clear.
     if names or any(step.is_unreached for step in steps):
         key = context.id, context._fence_token
         _query_or_none(context, partial(mark_unreached, connection, *key, names))

@@ -26,13 +26,17 @@ FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """The job that a value belongs to. An encrypted value can't be copied to another job."""
+    """Encrypts and decrypts one job's step results and messages.
+
+    Each is bound to the job and to the ``name`` of its step or message, so that it can't be copied
+    to another job.
+    """
 
     job_id: int
     tenant_id: int
 
     def encrypt(self, name: str, text: str, *, encrypts: bool = True) -> str:
-        """Return an encoded value as it is stored. It is encrypted with the first key."""
+        """Return an encoded value as it is stored: encrypted if ``encrypts``, and guarded."""
         if not encrypts:
             return guard_value(text, text)
         encrypted = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
@@ -45,11 +49,9 @@ class Owner:
             EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
         """
         value = None if stored == FAILED else unguard_value(stored)
-        return (
-            decrypt_arguments({name: value}, **self._binding)[name]
-            if ENCRYPTED_MARK in stored
-            else value
-        )
+        if ENCRYPTED_MARK not in stored:
+            return value
+        return decrypt_arguments({name: value}, **self._binding)[name]
 
     def read(self, name: str, stored: str) -> Any:
         """Return a stored value, decrypted and decoded. Raises as ``decrypt`` does."""
@@ -67,10 +69,10 @@ def job_may_have_secrets(job_name: str) -> bool:
     if not settings.encryption_keys:
         return False
     definition = registry.load(job_name)
-    # Without the job's code, assume that it has secrets.
-    return definition is None or bool(
-        settings.encrypt if definition.encrypt is None else definition.encrypt
-    )
+    if definition is None:
+        # Without the job's code, assume that it has secrets.
+        return True
+    return bool(settings.encrypt if definition.encrypt is None else definition.encrypt)
 
 
 def encode_within_size_limit(value: Any, what: str) -> str:

@@ -83,8 +83,10 @@ def sleep(journal: Journal, name: str, duration: Deadline) -> None:
     """Return once ``duration`` has passed since the job first got here."""
     step = journal.enter(name, "sleep")
     if step.result is None:
+        # A wait that isn't stored yet has no time_left.
         if step.time_left is None or step.time_left > timedelta(0):
-            _suspend_until_deadline(journal, step, _store_wait(journal, step, duration))
+            wait = _store_wait(journal, step, duration)
+            _suspend_until_deadline(journal, step, wait)
         journal.finish(step, "null")
 
 

@@ -60,5 +60,6 @@ def _forward_requests(records: Records) -> None:
     if not forwards:
         return
     for alias in get_shards().keys() - {records.connection.alias}:
+        # Skip a shard that is down. Its error is collected in a dict that nobody reads.
         with noting_outage(alias, {}):
             children.deliver_forwards(connections[alias], forwards)
