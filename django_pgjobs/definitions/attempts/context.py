@@ -1,7 +1,9 @@
 """The job context: what a handler can see and do during its attempt.
 
-The public members of ``JobContext`` are for handlers and middleware. The worker controls a context
-through the functions below the class.
+The public members of ``JobContext`` are for handlers and middleware. It inherits ``write`` from
+writing.py, and ``step`` and the waits from steps/methods.py. Its private fields are the attempt's
+state, which it shares with the worker and the steps. What only they may do with a context is in
+the functions below the class, so that it doesn't become part of the API.
 """
 
 from __future__ import annotations
@@ -88,49 +90,68 @@ class JobContext(BaseWriter, BaseJobContext):
     worker_id: str = ""
     # Left out of repr(), so that logs never show it.
     arguments: dict[str, Any] = field(default_factory=dict, repr=False)
+
+    # What the worker knows from the claim.
     _fence_token: int = 0
     # The time of the enqueue, in microseconds since 1970.
     _created_us: int = 0
     _shard: str | None = None
     # The name of the job's circuit breaker, if that has a separate state for each key.
     _breaker: str | None = field(default=None, repr=False)
+    # The job's meta as JSON text. Besides the project's data, it has entries of our own.
     _meta: str | None = field(default=None, repr=False)
+    # What the attempt remembers in case the handler enqueues its own unique key. See reruns.py.
     _reruns: RerunState = field(default_factory=RerunState, repr=False, compare=False)
+
+    # The timeout, twice, in seconds on the monotonic clock. _deadline is only for ``time_left``.
+    # _expires_at decides whether the handler has timed out. It counts from the call of the
+    # handler, and ignores a test's frozen clock.
     _deadline: float | None = None
-    # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
+    # The time that the handler's progress has added to both.
     _timeout_extension: TimeoutExtension = field(default=NO_EXTENSION, repr=False, compare=False)
     # The handler has timed out, or the worker has interrupted or abandoned it.
     _is_cut_short: bool = field(default=False, repr=False)
+
     # The job is a scheduled command that has a child process to itself.
     _owns_process: bool = field(default=False, repr=False)
+    # The handler has called keep_partial_work(), so its outcome counts despite a timeout.
     _keeps_partial_work: bool = field(default=False, repr=False)
     # The payload has encrypted arguments.
     _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
     # The handler has enqueued a job that supersedes this one.
     _has_replaced_itself: bool = field(default=False, repr=False)
-    # The worker reads this instead of is_cancelled, which also sets _has_seen_stop.
+
+    # Why the handler should stop. The worker reads this instead of is_cancelled, which also sets
+    # _has_seen_stop.
     _stop_reason: StopReason = StopReason.NONE
     # The handler has read is_cancelled, and found it to be true.
     _has_seen_stop: bool = field(default=False, repr=False, compare=False)
     # Set when the worker begins to shut down. All its attempts share this event.
     _stopping: threading.Event | None = None
+
+    # The latest progress report, which the heartbeat stores.
     _progress: Progress | None = None
+    # The part of the worker that stores live output. _output passes this attempt's text to it.
     _sink: OutputSink | None = field(default=None, repr=False)
     # In tests, run_jobs() has no heartbeat thread, so it sets this function to do that work.
+    # It is called whenever the handler reports progress or reads is_cancelled.
     _relay: Callable[[], None] | None = field(default=None, repr=False, compare=False)
     _output: Output | None = field(default=None, repr=False)
     # The job isn't retried if its attempt ends with this very exception.
     _final_error: BaseException | None = field(default=None, repr=False)
+
+    # The *journal* tracks the job's steps. It is created on first use, because a job with a
+    # journal counts as a workflow.
     _journal: Journal | None = field(default=None, repr=False)
-    # Creates the journal, which tracks the job's steps. That happens on first use, because a job
-    # with a journal counts as a workflow. Tests replace this.
+    # Tests set this to create another kind of journal.
     _new_journal: Callable[[JobContext], Journal] | None = field(
         default=None, repr=False, compare=False
     )
     # Whether the job had steps when it was claimed.
     _has_steps: bool = field(default=False, repr=False)
+    # What the handler has passed to skip_unfinished_steps(): no names, or these.
     _skips_all_steps: bool = field(default=False, repr=False)
     _skipped_steps: tuple[str, ...] = field(default=(), repr=False)
     # The handler has returned, and only an unreached step keeps the job from completing.
@@ -138,7 +159,7 @@ class JobContext(BaseWriter, BaseJobContext):
     # An error that ends the attempt, even if the handler or the middleware catches it.
     _step_error: StepError | None = field(default=None, repr=False)
     if not TYPE_CHECKING:
-        # Still a constructor argument, but hidden from editors. See captured_log().
+        # The handler's log records. Hidden from editors, so read it with captured_log().
         log: AttemptLog | None = field(default=None, repr=False)
 
     def __hash__(self) -> int:
@@ -150,10 +171,12 @@ class JobContext(BaseWriter, BaseJobContext):
 
     def _open_journal(self) -> Journal:
         if self._journal is None:
-            self._journal = (self._new_journal or Journal)(self)
+            new_journal = self._new_journal or Journal
+            self._journal = new_journal(self)
         return self._journal
 
     def _is_skipped(self, name: str) -> bool:
+        """Return whether ``skip_unfinished_steps`` has covered the step with this name."""
         return self._skips_all_steps or name in self._skipped_steps
 
     def _open_output(self) -> Output | None:
@@ -254,11 +277,12 @@ class JobContext(BaseWriter, BaseJobContext):
                 rolled back.
             InvalidPayload: The value cannot be serialized, or takes more than 1 MB.
         """
-        key = self.id, self._fence_token
+
+        def store() -> None:
+            store_cursor(self.id, self._fence_token, value, encrypts=encrypts_values(self))
+
         with on_shard(self.database):
-            retry_through_outage(
-                self, lambda: store_cursor(*key, value, encrypts=encrypts_values(self))
-            )
+            retry_through_outage(self, store)
         self._has_saved_cursor = True
         self._timeout_extension.note_progress()
 
@@ -293,7 +317,7 @@ class JobContext(BaseWriter, BaseJobContext):
             LookupError: One of the jobs was redriven and hasn't finished, or has been deleted.
         """
         with on_shard(self.database):
-            return load_parents(self.id, read_meta_entry(self._meta, PREDECESSOR))
+            return load_parents(self.id, predecessor=read_meta_entry(self._meta, PREDECESSOR))
 
     async def aparents(self) -> list[EndedParent]:
         """Async version of ``parents``."""
@@ -369,7 +393,7 @@ _open_output_lock: Final = threading.Lock()
 
 @uninterruptible
 def open_output(context: JobContext) -> Output | None:
-    """Return the attempt's output, or None if it has no worker to store it."""
+    """Return the attempt's output, created on first use. None if it has no worker to store it."""
     with _open_output_lock:
         if context._output is None and context._sink is not None:
             key = context.id, context._fence_token
@@ -408,7 +432,9 @@ def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
     """Return the attempt's log as it is stored, or None if it isn't kept."""
     captured = captured_log(context)
     text = None if captured is None else captured.text(has_failed=has_failed)
-    return LOG.dumps(context.id, text) if text and encrypts_values(context) else text
+    if text and encrypts_values(context):
+        return LOG.dumps(context.id, text)
+    return text
 
 
 def encrypts_values(context: JobContext) -> bool:
@@ -421,8 +447,8 @@ def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:
     context.log = log  # type: ignore[attr-defined]
 
 
-# These names are part of the stable API, so they work as members. They are attached here to keep
-# them out of editors and type checkers.
+# The stable API has some of the functions above as members, such as ``context.cancel()``. They are
+# attached here, not in the class, so that editors and type checkers don't offer them to handlers.
 _ALIASES: Final = {
     "begin": start_timeouts,
     "cancel": mark_cancelled,
@@ -450,7 +476,10 @@ def set_running_job(context: JobContext | None) -> None:
 
 
 def running_job(variables: Context | None = None) -> JobContext | None:
-    """Return the job that is running in this thread or task, or with ``variables``, if any."""
+    """Return the job that is running in this thread or task, if any.
+
+    To ask about another thread or task, pass its context ``variables``.
+    """
     return _running.get() if variables is None else variables.get(_running)
 
 

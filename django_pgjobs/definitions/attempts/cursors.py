@@ -51,20 +51,21 @@ def store_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = 
     if save_cursor(connection, job_id, fence_token, text):
         return
     # An attempt that has not read the cursor yet has to take it over first.
-    if take_cursor(connection, job_id, fence_token) and save_cursor(
-        connection, job_id, fence_token, text
-    ):
-        return
-    raise _lease_lost_error(job_id, fence_token)
+    if not take_cursor(connection, job_id, fence_token):
+        raise _lease_lost_error(job_id, fence_token)
+    if not save_cursor(connection, job_id, fence_token, text):
+        raise _lease_lost_error(job_id, fence_token)
 
 
 def _encrypt(job_id: int, value: Any, stored: Any) -> str:
     # Encrypting gives a new ciphertext each time. Reuse the stored one for an unchanged cursor,
     # because saving the same cursor again must not count as progress.
-    is_same = is_encrypted_with_current_key(stored) and repr(
-        CURSOR.decrypt(job_id, stored)
-    ) == repr(value)
-    return json.dumps(stored) if is_same else CURSOR.dumps(job_id, value)
+    if is_encrypted_with_current_key(stored):
+        stored_value = CURSOR.decrypt(job_id, stored)
+        # Compare by repr(), because == doesn't tell 1 from 1.0 or True.
+        if repr(stored_value) == repr(value):
+            return json.dumps(stored)
+    return CURSOR.dumps(job_id, value)
 
 
 def _lease_lost_error(job_id: int, fence_token: int) -> LeaseLost:

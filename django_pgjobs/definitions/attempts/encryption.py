@@ -42,7 +42,11 @@ def encrypts_results() -> bool:
 
 
 def should_encrypt_values(job_name: str, *, has_encrypted: bool = False) -> bool:
-    """Return whether to encrypt a job's values. An on_failure job inherits ``has_encrypted``."""
+    """Return whether to encrypt a job's values.
+
+    ``has_encrypted`` means that its payload has encrypted arguments. That of an on_failure job
+    may, even if the job declares none, because it is inherited from the job that failed.
+    """
     return encrypts_results() and (has_encrypted or job_may_have_secrets(job_name))
 
 

@@ -176,11 +176,11 @@ def fingerprint_and_older_forms(fingerprint: str) -> list[str]:
     status = http_status_in(fingerprint)
     stem = fingerprint[:_STEM_DIGITS]
     variants = fingerprint.removesuffix(status)[_STEM_DIGITS:]
-    families = []
+    forms = []
     # Combine the stem with both variants, each one alone and none, with and without the status.
     for variant in (variants, variants[-_VARIANT_DIGITS:], variants[:_VARIANT_DIGITS], ""):
-        families += [stem + variant + status, stem + variant]
-    return list(dict.fromkeys(families))
+        forms += [stem + variant + status, stem + variant]
+    return list(dict.fromkeys(forms))
 
 
 def _hash(text: str) -> str:

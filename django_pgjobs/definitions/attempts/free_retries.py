@@ -62,17 +62,20 @@ class FreeRetry:
 
 
 def next_free_retry(context: JobContext, cause: str) -> FreeRetry:
-    """Return the job's next free retry. Progress restarts the count of a cause without a limit."""
+    """Return the job's next free retry for this cause. The caller stores its ``counts``."""
+    # Despite its name, this entry has the counts of all causes.
     counts = dict(read_meta_entry(context._meta, OUTAGES, {}))
     journal = context._journal
     # The job has made progress if this attempt has saved a cursor or finished a step.
     has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
     if has_advanced and cause not in _LIMITS:
+        # The count of such a cause only slows the retries down, so progress starts all over.
         counts = {}
     elif has_advanced and cause == SHUTDOWN:
         counts.pop(cause, None)
     number = counts.get(cause, 0) + 1
     counts[cause] = number
+    # A cause without a limit is always allowed.
     limit = _LIMITS.get(cause, number)
     return FreeRetry(
         number=number,

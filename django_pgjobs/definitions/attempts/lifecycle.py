@@ -1,8 +1,16 @@
-"""Callbacks through which a worker handles durable steps, and the tasks of other frameworks.
+"""Callbacks through which a worker handles durable steps and Celery tasks.
 
 The worker calls the ``Lifecycle`` of a job's definition at fixed points of each attempt, and so
-needs no knowledge of either. A context's *journal* tracks the handler's steps, and is None if it
-has called none. An *ending* is the outcome to store for an attempt that didn't succeed.
+needs no knowledge of either. The class here handles steps, and celery/outcomes.py has a subclass.
+
+1. ``acknowledges_early`` before the handler is called.
+2. ``must_defer_cancellation`` and ``abort`` if a running handler has to be stopped.
+3. ``handled_error`` and ``after_call`` when the handler has ended.
+4. ``check_success`` when the middleware has returned too.
+5. ``amend`` and ``retried_step`` if the attempt didn't succeed.
+
+A context's *journal* tracks the handler's steps, and is None if it has called none. An *ending* is
+the outcome to store for an attempt that didn't succeed.
 """
 
 from __future__ import annotations
@@ -30,9 +38,9 @@ TIME_LIMIT: Final = "task_time_limit"
 class Lifecycle:
     """Callbacks that a kind of job adds to its attempts. This base class handles steps."""
 
-    # Whether the job is a task of another framework, such as Celery. That framework chooses the
-    # handler's pool, doesn't pass it the job's context, and has acted on its result by the time it
-    # returns. A success then stands, even after a cancellation.
+    # Whether the job is a Celery task. Celery chooses the handler's pool, doesn't pass it the
+    # job's context, and has acted on its result by the time it returns. A success then stands,
+    # even after a cancellation.
     is_external: ClassVar[bool] = False
 
     def acknowledges_early(self, max_attempts: int | None) -> bool:
@@ -60,6 +68,7 @@ class Lifecycle:
             await context._journal.asettle(error)
         if context.claims > 1 and self._may_have_missed_step(context, error):
             await sync_to_async(report_unreached_steps)(context)
+        # Use a thread only if there is something to wait for.
         if error is not None and not self.is_external and signal_exit_codes(context, error):
             await asyncio.to_thread(wait_for_stop_signal, context, error)
 
@@ -68,7 +77,10 @@ class Lifecycle:
         return error is None and not self.is_external and may_have_unreached_steps(context)
 
     def handled_error(self, context: JobContext) -> BaseException | None:
-        """Return the error that a returned Retry, Snooze or Cancel responds to, if any."""
+        """Return the step's failure that made the handler return Retry, Snooze or Cancel, if any.
+
+        It becomes the ``__context__`` of that outcome, as if that were raised in an except block.
+        """
         return None if context._journal is None else context._journal.last_failure()
 
     def check_success(self, context: JobContext) -> None:
@@ -81,42 +93,46 @@ class Lifecycle:
     def amend(
         self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
     ) -> UnsuccessfulEnding:
-        """Return the ending to record after ``error``."""
+        """Return the ending to record after ``error``, with what the job's steps add to it."""
         if context._has_unreached_step:  # noqa: SLF001
             # Skip the on_failure job, which would undo the work that the handler has finished.
             ending = replace(ending, runs_hook=False)
         if (journal := context._journal) is None:
             return ending
-        # A workflow pauses either at a wait or to retry a failed step. Only the latter counts as a
-        # failure for its circuit breaker.
+        # The circuit breaker counts each finished step as a success.
+        ending = replace(ending, successful_calls=journal.finished_steps)
         is_suspended = ending.outcome is Outcome.SNOOZED and find_suspension(error) is not None
+        if not is_suspended:
+            return replace(ending, is_suspension=False)
+        # A workflow is suspended either to wait or to retry a failed step. The latter isn't stored
+        # as a suspension, because the circuit breaker counts it as a failed call.
+        retries_step = journal.failed_steps > 0
         return replace(
             ending,
-            is_suspension=is_suspended and not journal.failed_steps,
-            # The circuit breaker counts each finished step as a success, and a step's retry as a
-            # failed call.
-            successful_calls=journal.finished_steps,
-            retries_without_counting=journal.failed_steps > 0
-            if is_suspended
-            else ending.retries_without_counting,
-            # The counts of retries that have used no attempt, whatever their cause.
-            outages=journal.free_retries if is_suspended else ending.outages,
+            is_suspension=not retries_step,
+            retries_without_counting=retries_step,
+            # Despite its name, this field has the counts of all free retries, by cause.
+            outages=journal.free_retries,
         )
 
     def retried_step(self, context: JobContext, error: BaseException) -> StepRetry | None:
-        """Return the step's failure for which ``error`` suspends the job, or the first of several.
+        """If ``error`` suspends the job in order to retry a step, return that step's failure.
 
-        Waits, snoozes and the free retries after a shutdown have none.
+        Of several concurrent steps, return the first. Return None for any other error, such as a
+        wait, a snooze, or the free retry after a shutdown.
         """
         if context._journal is None or find_suspension(error) is None:
             return None
         return next(iter(context._journal.retries), None)
 
     def must_defer_cancellation(self, context: JobContext) -> bool:
-        """Return whether a cancellation must wait for work to be recorded. Any thread may ask."""
+        """Return whether a cancellation must wait until a running step is recorded.
+
+        Any thread may ask.
+        """
         return context._journal is not None and context._journal.is_in_step
 
     def abort(self, context: JobContext) -> None:
-        """Cancel the work that ``must_defer_cancellation`` protects, in the handler's loop."""
+        """Cancel the running async steps after all. Call this in the handler's event loop."""
         if context._journal is not None:
             context._journal.abort()

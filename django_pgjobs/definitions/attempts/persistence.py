@@ -72,6 +72,7 @@ def is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
 
 def _has_session_state(connection: BaseDatabaseWrapper) -> bool:
     """Return whether the handler would go on without its advisory locks or its search_path."""
+    # pgjobs_changed_session is the psycopg connection on which such state was set, if any.
     session = connection.connection
     return session is not None and session is getattr(connection, "pgjobs_changed_session", None)
 

@@ -73,10 +73,8 @@ def _find_stderr(error: BaseException) -> str:
                 stderr = stderr[-_MASKED_CHARACTERS:].decode(errors="replace")
             if isinstance(stderr, str):
                 return stderr[-_MASKED_CHARACTERS:].strip()
-        if (
-            cause.__suppress_context__
-            and cause.__cause__ is None
-            and cause.__context__ is not None
-        ):
-            break  # "raise … from None" hides the rest on purpose.
+        # "raise … from None" hides the rest of the chain on purpose.
+        is_raised_from_none = cause.__suppress_context__ and cause.__cause__ is None
+        if is_raised_from_none and cause.__context__ is not None:
+            break
     return ""

@@ -52,7 +52,8 @@ class TimeoutExtension:
     def note_progress(self) -> None:
         """Start the timeout over, unless it has passed."""
         elapsed = monotonic() - self._started_at
-        if 0 < elapsed - self.seconds < self._timeout:
+        since_last_progress = elapsed - self.seconds
+        if 0 < since_last_progress < self._timeout:
             self.seconds = elapsed
 
 

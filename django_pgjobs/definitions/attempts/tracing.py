@@ -145,9 +145,9 @@ def _process_span(context: JobContext) -> Iterator[Span]:
     send_span = trace.get_current_span(enqueue_context).get_span_context()
     links = [Link(send_span)] if send_span.is_valid else []
     is_child = get_settings().tracing == "parent"
-    entries = _shared_baggage(context)
+    baggage_entries = _shared_baggage(context)
     # Span processors read the baggage from the parent, and handlers from the current context.
-    parent = _with_baggage(enqueue_context if is_child else Context(), entries)
+    parent = _with_baggage(enqueue_context if is_child else Context(), baggage_entries)
     attributes: dict[str, Any] = {
         "messaging.message.id": str(context.id),
         "messaging.client.id": context.worker_id,
@@ -165,9 +165,11 @@ def _process_span(context: JobContext) -> Iterator[Span]:
                 start_time=_nanoseconds(meta[ENQUEUED_AT]),
             )
             waited.end(_nanoseconds(meta[BEGAN_AT]))
-            parent = parent if is_child else trace.set_span_in_context(waited, parent)
+            if not is_child:
+                # The wait span is the root of the new trace.
+                parent = trace.set_span_in_context(waited, parent)
     with (
-        _attached(_with_baggage(get_current(), entries)),
+        _attached(_with_baggage(get_current(), baggage_entries)),
         _tracer.start_as_current_span(
             f"process {context.name}",
             context=parent,
@@ -200,9 +202,9 @@ def _shared_baggage(context: JobContext) -> dict[str, object]:
     }
 
 
-def _with_baggage(context: Context, entries: dict[str, object]) -> Context:
+def _with_baggage(context: Context, baggage_entries: dict[str, object]) -> Context:
     context = baggage.clear(context)
-    for name, value in entries.items():
+    for name, value in baggage_entries.items():
         context = baggage.set_baggage(name, value, context)
     return context
 

@@ -54,9 +54,8 @@ _NOTES: Final = "$notes"
 
 def returned_classes(handler: Handler) -> list[Any]:
     """Return the models, dataclasses and enums that a handler's return annotation leads to."""
-    kinds = get_catalog(
-        parameter_annotation(_as_function_of_result(handler), _NAME)
-    ).classes.values()
+    annotation = parameter_annotation(_as_function_of_result(handler), _NAME)
+    kinds = get_catalog(annotation).classes.values()
     return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 
@@ -68,6 +67,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
     except InvalidPayload as error:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
+        # The result isn't plain data, so it may be an object that the return annotation names.
         receiver = _as_function_of_result(handler)
         with _rewording_errors_for_result(), _savepoints():
             typed = to_storable(receiver, _NAME, result, is_result=True)
@@ -80,7 +80,9 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
 
 
 def _encode_typed(typed: Typed, max_bytes: int) -> str:
-    encoded = json.loads(encode_result(Typed(_merge_notes(typed)), max_bytes=max_bytes))[TYPED]
+    # Encode it like an argument, and then replace its tags by those that older releases know.
+    text = encode_result(Typed(_merge_notes(typed)), max_bytes=max_bytes)
+    encoded = json.loads(text)[TYPED]
     return encode({UNKEPT: {UNKEPT: _replace_tag(encoded, PAIRS, UNKEPT)}})
 
 
