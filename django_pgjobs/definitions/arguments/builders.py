@@ -60,7 +60,8 @@ class Builder:
     def __init__(self, *, former: FormerFields | None = None) -> None:
         self._former = former
         self._get_hints: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
-        # The instance or the error of each dataclass that was tried, by its data's id and class.
+        # The instance and the error (one is None) of each dataclass that was tried, by its data's
+        # id and its class.
         self._outcomes: dict[tuple[int, Any], Any] = {}
 
     def build(self, data: Any, annotation: Any) -> Any:

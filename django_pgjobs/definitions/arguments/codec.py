@@ -99,6 +99,7 @@ class _NameInsideTyped(str):
 
 
 def untagged(value: Any) -> Any:
+    """Return the data of a ``Typed``, and any other value as it is."""
     return value.data if isinstance(value, Typed) else value
 
 
@@ -111,6 +112,7 @@ def to_json(value: Any, path: Path) -> Any:
 
 
 def checked_text(value: str, path: Path) -> str:
+    """Return a string as it is, or raise InvalidPayload if PostgreSQL can't store it."""
     if "\x00" in value:
         raise _invalid(path, "contains a NUL character, which PostgreSQL cannot store.")
     if not value.isascii():

@@ -39,12 +39,12 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     arguments = json.loads(payload)
     objects: list[tuple[str, ...]] = []
     _collect_keys(arguments, objects)
-    stored = {keys: _sort_like_jsonb(keys) for keys in set(objects)}
+    in_jsonb = {keys: _sort_like_jsonb(keys) for keys in set(objects)}
     # Without **kwargs, the handler can't see the order of the outermost object, so skip it.
     visible = objects[1:] if len(arguments) > 1 and not has_kwargs else objects
-    if all(stored[keys] == keys for keys in visible):
+    if all(in_jsonb[keys] == keys for keys in visible):
         return None
-    described = {keys: _format_positions(keys, stored[keys]) for keys in stored}
+    described = {keys: _format_positions(keys, in_jsonb[keys]) for keys in in_jsonb}
     runs = [(text, len(list(run))) for text, run in groupby(described[keys] for keys in objects)]
     return " ".join(text if count == 1 else f"{text}*{count}" for text, count in runs)
 

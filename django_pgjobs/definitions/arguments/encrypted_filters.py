@@ -40,7 +40,10 @@ _Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
 
 
 def reads_arguments(as_postgresql: _Compile) -> _Compile:
-    """Decorate the method that compiles a lookup which compares the values of arguments."""
+    """Decorate the method that compiles a lookup, so that it handles two special kinds of jobs.
+
+    It skips and reports the jobs whose argument is encrypted, and finds the arguments of tasks.
+    """
 
     @wraps(as_postgresql)
     def guarded(lookup: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
@@ -75,10 +78,13 @@ def _null_if_encrypted(sql: str, params: Any, column: tuple[str, Any], names: li
     """Wrap a condition so that it is NULL for rows in which any of ``names`` is encrypted."""
     payload, payload_params = column
     is_encrypted = f"{payload} @> ANY (%s::jsonb[])"
-    marks = (*payload_params, [json.dumps({name: {ENCRYPTED: []}}) for name in names])
+    is_encrypted_params = (
+        *payload_params,
+        [json.dumps({name: {ENCRYPTED: []}}) for name in names],
+    )
     # Not a CASE: in a filter(), PostgreSQL drops the second half and can still use an index.
     sql = f"((({sql}) AND NOT {is_encrypted}) OR ({is_encrypted} AND NULL))"
-    return sql, (*params, *marks, *marks)
+    return sql, (*params, *is_encrypted_params, *is_encrypted_params)
 
 
 def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:

@@ -94,7 +94,8 @@ def offload(payload: str, definition: JobDefinition) -> str:
 
 def write_files(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
     """Write the named arguments to new files, and replace them with references."""
-    return {**arguments, **{name: {_FILE: list(_write(arguments[name]))} for name in names}}
+    references = {name: {_FILE: list(_write(arguments[name]))} for name in names}
+    return {**arguments, **references}
 
 
 def read_files(arguments: Any) -> Any:
@@ -166,21 +167,27 @@ def select_files_of_others(names: set[str]) -> set[str]:
     """
     if not names:
         return set()
-    others = names - select_own_files(names)
-    if not others:
+    candidates = names - select_own_files(names)
+    if not candidates:
         return set()
-    servers = tuple(installation.server for installation in _installations(fresh=True))
+    server_ids = tuple(installation.server for installation in _installations(fresh=True))
+    # If the storage fails, the files that haven't been ruled out count as those of others.
     with suppress(StorageUnavailable), _using_storage("find its files") as storage:
-        # Find the routes that have been used to reach our running server, and drop their files.
-        yesterday = datetime.now(UTC).date() - timedelta(days=1)
-        own_routes = {
-            _route_id(name)
-            for name in others | list_files(since=yesterday)
-            if _base_name(name)[ROUTE_DIGITS:].startswith(servers)
-        }
-        others = {name for name in others if _route_id(name) not in own_routes}
-        others = set(filter(storage.exists, others))
-    return others
+        own_routes = _find_routes_to_servers(server_ids, candidates)
+        candidates = {name for name in candidates if _route_id(name) not in own_routes}
+        return set(filter(storage.exists, candidates))
+    return candidates
+
+
+def _find_routes_to_servers(server_ids: tuple[str, ...], names: set[str]) -> set[str]:
+    """Return the routes by which these files, or recent ones, have reached one of the servers."""
+    yesterday = datetime.now(UTC).date() - timedelta(days=1)
+    routes = set()
+    for name in names | list_files(since=yesterday):
+        after_route_id = _base_name(name)[ROUTE_DIGITS:]
+        if after_route_id.startswith(server_ids):
+            routes.add(_route_id(name))
+    return routes
 
 
 def delete_files(names: Iterable[str]) -> None:
@@ -245,7 +252,8 @@ def _read(file: PayloadFile) -> bytes | None:
                 content: bytes = stream.read()
         except Exception as error:
             # If no folders exist at all, the volume may just not be mounted yet.
-            if not (_is_missing(storage, file.name, error) and _list_days(storage)):
+            is_deleted = _is_missing(storage, file.name, error) and bool(_list_days(storage))
+            if not is_deleted:
                 raise
             return None
     return content

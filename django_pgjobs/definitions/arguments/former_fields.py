@@ -11,9 +11,11 @@ stored:
 The stored dict of fields can't always show what is new: a pydantic model leaves out the fields
 that have their defaults, one with ``extra="allow"`` adds undeclared ones, and a union's data
 doesn't name its class. Such a result is stored with a note of the fields that each of its classes
-had, such as ``{"Receipt": ["id", "total"]}``. ``noted`` is that note, or None if there is none.
+had, such as ``{"Receipt": ["id", "total"]}``. ``fields_to_note`` makes that note when the result
+is stored. When it is read, the builders (builders.py) consult ``FormerFields``.
 
-``kind`` is a class, and ``stored_name`` gives a field's key in the data: its alias or its name.
+``kind`` is a class, and ``data`` is the stored dict of one object. ``stored_name`` gives a field's
+key in the data: its alias or its name.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import is_dataclass
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from .attributes import (
     COLLECTIONS,
@@ -34,13 +36,26 @@ from .attributes import (
 from .catalogs import get_catalog, has_union_with_objects
 
 
+class Similarity(NamedTuple):
+    """How likely some data is to come from a class. A greater value is more likely."""
+
+    # False if the note shows that the result had no instance of the class.
+    is_possible: bool
+    common_field_count: int
+
+
 class FormerFields:
-    """The fields that the classes of one result had when it was stored."""
+    """The fields that the classes of one result had when it was stored.
+
+    Args:
+        noted: The note with the fields of each class, or None if the result has none.
+        annotation: The handler's return annotation as it is today.
+    """
 
     def __init__(self, noted: dict[str, list[str]] | None, annotation: Any) -> None:
         self._noted = noted
         self._annotation = annotation
-        #: The fields that were ignored so far.
+        #: The fields that ``ignore_if_removed`` has ignored so far.
         self.removed: set[str] = set()
 
     def is_ruled_out(self, kind: Any) -> bool:
@@ -49,29 +64,31 @@ class FormerFields:
             return False
         if not has_fields(kind) or kind.__name__ in self._noted:
             return False
-        # It may be one of the noted classes under a new name.
+        # The note lacks its name, but it may be a noted class that was renamed since.
         current_fields = {stored_name(kind, name) for name in field_names(kind)}
-        return current_fields not in self._vanished_classes
+        return current_fields not in self._fields_of_vanished_classes
 
-    def similarity(self, kind: Any, data: Any) -> tuple[bool, int]:
+    def similarity(self, kind: Any, data: Any) -> Similarity:
         """Score how likely the data is from this class: by the note, then by common fields."""
         is_object = isinstance(kind, type) and has_fields(kind) and isinstance(data, dict)
         names = field_names(kind) if is_object else ()
         common_field_count = sum(stored_name(kind, name) in data for name in names)
-        return not self.is_ruled_out(kind), common_field_count
+        return Similarity(not self.is_ruled_out(kind), common_field_count)
 
     def ignore_if_removed(
         self, kind: Any, data: Any, unknown: set[str], unfilled: set[str]
     ) -> bool:
-        """Ignore an object's ``unknown`` keys and return True, if they were removed fields.
+        """Return whether the ``unknown`` keys are removed fields, and if so remember them.
 
-        ``unfilled`` has the fields of today's class that the data has no value for.
+        Args:
+            unknown: The keys of the data that today's class has no field for.
+            unfilled: The fields of today's class that the data has no value for.
         """
-        # Without a note, any field that the data lacks may be a renamed one. With a note, the
-        # class must already have had both the unknown and the unfilled fields.
         if self._noted is None:
-            is_removed = not unfilled and self._belongs_to_class(kind, data)
+            # Any unfilled field may be the new name of an unknown key.
+            is_removed = not unfilled and self._may_be_data_of(kind, data)
         else:
+            # An unfilled field that the class already had can't be a new name.
             former_fields = set(self._noted.get(kind.__name__, ()))
             had_all_fields = (unknown | unfilled) <= former_fields
             is_removed = had_all_fields and not self._has_closer_namesake(kind, data)
@@ -89,22 +106,27 @@ class FormerFields:
             return None
         for instance, _ in _objects_in(built):
             kind = type(instance)
+            if not _allows_extras(kind):
+                continue
             former_fields = set(self._noted.get(kind.__name__, ()))
-            if _allows_extras(kind) and former_fields & instance.model_extra.keys():
-                unset = kind.model_fields.keys() - instance.model_fields_set
-                if any(stored_name(kind, name) not in former_fields for name in unset):
-                    return kind
+            extras_once_declared = former_fields & instance.model_extra.keys()
+            if not extras_once_declared:
+                continue
+            unset_fields = kind.model_fields.keys() - instance.model_fields_set
+            if any(stored_name(kind, name) not in former_fields for name in unset_fields):
+                return kind
         return None
 
-    def _belongs_to_class(self, kind: Any, data: Any) -> bool:
+    def _may_be_data_of(self, kind: Any, data: Any) -> bool:
         """Return whether data without a note counts as this class's, despite its unknown keys.
 
-        In a union it usually doesn't, because the data of one class could pass for that of a class
-        with fewer fields. But a pydantic dataclass ignores unknown keys by itself, so it takes the
-        data unless another class comes closer.
+        It does if the annotation allows no alternative. In a union it usually doesn't, because the
+        data of one class could pass for that of a class with fewer fields.
         """
-        if not self._has_alternatives:
+        if not self._has_union:
             return True
+        # A pydantic dataclass ignores unknown keys by itself, so it takes the data unless another
+        # class comes closer.
         is_pydantic_dataclass = is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
         similarity = self.similarity(kind, data)
         return is_pydantic_dataclass and all(
@@ -116,7 +138,7 @@ class FormerFields:
 
         The note doesn't tell the two classes of ``cards.Receipt | banks.Receipt`` apart.
         """
-        return self._has_alternatives and any(
+        return self._has_union and any(
             self.similarity(other, data) > self.similarity(kind, data)
             for other in self._classes
             if other.__name__ == kind.__name__
@@ -128,32 +150,37 @@ class FormerFields:
         return list(get_catalog(self._annotation).classes.values())
 
     @cached_property
-    def _vanished_classes(self) -> list[set[str]]:
+    def _fields_of_vanished_classes(self) -> list[set[str]]:
         """The fields of each noted class whose name the annotation no longer has."""
         names = {kind.__name__ for kind in self._classes}
         return [set(fields) for name, fields in (self._noted or {}).items() if name not in names]
 
     @cached_property
-    def _has_alternatives(self) -> bool:
+    def _has_union(self) -> bool:
         """Whether the annotation has a union of a model or a dataclass and anything but None."""
         return has_union_with_objects(self._annotation)
 
 
 def fields_to_note(value: Any, annotation: Any) -> dict[str, list[str]]:
-    """Return the fields of a result's classes by their names, or nothing if its data shows all."""
+    """Return the note for a result: the fields of each of its classes, by the class's name.
+
+    It is empty if the data itself shows which classes and fields the result had.
+    """
+    # A dict serves as a set that keeps its order.
     kinds: dict[Any, None] = {}
     is_ambiguous = has_union_with_objects(annotation)
     for instance, inputs in _objects_in(value):
         kind = type(instance)
         kinds[kind] = None
-        # The data of this model may have undeclared fields, or omits some declared ones.
-        if _allows_extras(kind) or (is_model(kind) and kind.model_fields.keys() - inputs.keys()):
+        omits_fields = is_model(kind) and kind.model_fields.keys() - inputs.keys()
+        if omits_fields or _allows_extras(kind):
             is_ambiguous = True
     if not is_ambiguous:
         return {}
     noted: dict[str, list[str]] = {}
     for kind in kinds:
         names = [stored_name(kind, name) for name in field_names(kind)]
+        # Two classes with the same name share an entry.
         noted.setdefault(kind.__name__, []).extend(names)
     return noted
 

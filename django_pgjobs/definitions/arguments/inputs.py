@@ -171,9 +171,9 @@ def _copy_if_typed(value: Any) -> Any:
 
 def _tag_plain_data(receiver: Receiver, name: str, value: Any) -> Any:
     """With ``EXACT_TYPES``, tag plain data that stands where the annotation needs an object."""
-    if isinstance(value, Typed) or not is_data_in_place_of_object(
-        value, parameter_annotation(receiver, name)
-    ):
+    if isinstance(value, Typed):
+        return value
+    if not is_data_in_place_of_object(value, parameter_annotation(receiver, name)):
         return value
     if get_settings().exact_types:
         return tag_edited_data(receiver, name, to_data(value))

@@ -1,12 +1,17 @@
 """Store pydantic models, dataclasses and enum members as data, and rebuild them by annotation.
 
-Such an *object* is stored as its *data*: a dict of the fields that it is constructed from, or a
-member's value. The data is *tagged*, which means wrapped in ``Typed``, so that the worker knows to
-build the annotated class. A *plain* value, such as a number or a list of strings, needs none of
-this. A ``Catalog`` lists the classes that an annotation names, directly or in their fields.
+``to_storable`` runs at the enqueue, and ``rebuild`` in the worker. Both take the ``function`` (a
+handler or a schema) whose parameter ``name`` has the annotation.
+
+An *object* of such a class is stored as its *data*: a dict of the fields that it is constructed
+from, or a member's value. The data is *tagged*, which means wrapped in ``Typed``, so that the
+worker knows to build the annotated class. A *plain* value, such as a number or a list of strings,
+needs none of this. A ``Catalog`` lists the classes that an annotation names, directly or in their
+fields.
 
 A handler gets the object that the caller passed. To ensure that, the enqueue builds a copy from
-the data and compares their attributes. If the data isn't enough, it is stored with *notes*:
+the data. The copy is *exact* if all its attributes have the same types and values as the object's,
+which is more than being equal by ``==``. If the data isn't enough, it is stored with *notes*:
 
 - ``@lenient``: the object must be built by the looser rules of LenientBuilder.
 - ``@patches``: the attributes to set after building it. See patches.py.
@@ -40,7 +45,8 @@ from .catalogs import Catalog, classes_in, get_catalog, is_data_in_place_of_obje
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
 from .former_fields import FormerFields, fields_to_note
 from .patches import (
-    Comparison,
+    Patch,
+    PatchCollector,
     apply_patches,
     carry_patches,
     has_hidden_attributes,
@@ -81,10 +87,16 @@ _ENTERED: Final = "@entered"
 _LOST: Final = "@lost"
 
 
+# Store an object.
+
+
 def to_storable(
     function: Callable[..., Any], name: str, value: Any, *, is_result: bool = False
 ) -> Any:
-    """Return an object as Typed, unless it can be stored as it is or its annotation lacks it.
+    """Return a value with objects as ``Typed``, and a plain value as it is.
+
+    The value is also returned as it is if its annotation names no class to rebuild. Encoding it
+    then reports any object that can't be stored.
 
     Raises:
         InvalidPayload: the object is far too large, or would not arrive as it is.
@@ -114,9 +126,8 @@ def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: C
     """
     if not is_plain(value):
         return False
-    if not any(
-        qualified_name(type(member)) in catalog.classes for member in enum_members_in(value)
-    ):
+    member_classes = (qualified_name(type(member)) for member in enum_members_in(value))
+    if not any(member_class in catalog.classes for member_class in member_classes):
         return True
     if get_settings().exact_types:
         return False
@@ -133,53 +144,49 @@ def _to_typed(
     data gives an object that is equal by ``==``.
     """
     annotation = parameter_annotation(function, name)
-    # Build a copy from the data alone, as a worker would, and see how it differs.
+    # Build a copy from the data alone, as a worker would.
     encoded = _encode_data(name, value, is_result=is_result)
-    built, notes = _build_copy(name, value, encoded, annotation)
-    arrives_equal = is_equal(built, value)
+    first_copy, notes = _build_copy(name, value, encoded, annotation)
+    arrives_equal = is_equal(first_copy, value)
     equal_is_enough = arrives_equal and not get_settings().exact_types
     if not arrives_equal:
         notes[FINGERPRINT] = fingerprint(value)
     data = from_json(encoded).data
-    equal_but_inexact = None
-    # The path of an attribute that differs, or None if the copy is exact.
-    changed_path = _locate_change(value, built)
-    reason = "Keep data in fields of the annotated types, and the rest in cached properties."
-    # If an equal copy is enough, an argument leaves its other attributes to its constructor.
-    only_constructor_fields = equal_is_enough and not is_result
-    candidate_notes = _candidate_notes(
-        value,
-        built,
-        catalog,
-        equal_is_enough=equal_is_enough,
-        only_constructor_fields=only_constructor_fields,
-    )
+
+    # Try each set of additional notes, until a copy that is built with them is exact.
+    changed_path = _locate_change(value, first_copy)
+    fallback = Typed(data, notes)
+    advice = "Keep data in fields of the annotated types, and the rest in cached properties."
     try:
-        # Try each set of additional notes, until a copy that is built with them is exact.
-        for additions in candidate_notes:
-            typed = Typed(data, notes | additions)
+        for additions in _candidate_notes(
+            value, first_copy, catalog, equal_is_enough=equal_is_enough, is_result=is_result
+        ):
+            candidate = Typed(data, notes | additions)
             if additions:
-                copy = _rebuild(from_json(to_json(typed, (name,))), annotation)
-                changed_path = _locate_change(value, copy)
-            if changed_path is None:
-                return typed
-            # An equal copy is good enough, so keep these notes instead of trying larger ones.
+                as_stored = from_json(to_json(candidate, (name,)))
+                changed_path = _locate_change(value, _rebuild(as_stored, annotation))
+            is_exact = changed_path is None
+            if is_exact:
+                return candidate
             if equal_is_enough:
-                equal_but_inexact = typed
+                # Settle for these notes instead of trying larger ones.
+                fallback = candidate
                 break
     except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
-        reason = f"The cause is that {_describe_without_data(error, catalog)}"
+        advice = f"The cause is that {_describe_without_data(error, catalog)}"
+
     # No notes gave an exact copy.
     problem = (
-        f"would not arrive equal in type and state: {name}{changed_path or ''} changes. {reason}"
+        f"would not arrive equal in type and state: {name}{changed_path or ''} changes. {advice}"
     )
     if not equal_is_enough:
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)
-    return equal_but_inexact or Typed(data, notes)
+    return fallback
 
 
 def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
+    """Return an object's tagged data as JSON. ``from_json`` makes a new copy of it each time."""
     typed = Typed(to_data(value))
     if is_result:
         # Refuse a result that is too large now, because building its copy costs far more.
@@ -188,7 +195,7 @@ def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
 
 
 def _locate_change(sent: Any, arrived: Any) -> str | None:
-    """Return the path of a difference, "" if it has no name, or None if there is none."""
+    """Return where a copy differs, such as ".key". That may be "". None means it is exact."""
     try:
         return find_difference_path(sent, arrived)
     except RecursionError:
@@ -196,16 +203,18 @@ def _locate_change(sent: Any, arrived: Any) -> str | None:
         return ""
 
 
-def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[Any, dict[str, Any]]:
+def _build_copy(
+    name: str, value: Any, encoded: Any, annotation: Any
+) -> tuple[Any, dict[str, Any]]:
     """Return what a worker would build from the data alone, and the notes that it would need.
 
     The copy is ABSENT if neither builder can make one, so that a snapshot is tried next.
     """
     # Validators may raise anything, and may change the data that they are given.
     with suppress(Exception):
-        return Builder().build(from_json(stored).data, annotation), {}
+        return Builder().build(from_json(encoded).data, annotation), {}
     try:
-        return LenientBuilder().build(from_json(stored).data, annotation), {_LENIENT: True}
+        return LenientBuilder().build(from_json(encoded).data, annotation), {_LENIENT: True}
     except Exception as error:
         if is_data_in_place_of_object(value, annotation):
             # The caller has passed the wrong type.
@@ -215,25 +224,25 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
 
 
 def _candidate_notes(
-    value: Any,
-    built: Any,
-    catalog: Catalog,
-    *,
-    equal_is_enough: bool,
-    only_constructor_fields: bool,
+    value: Any, built: Any, catalog: Catalog, *, equal_is_enough: bool, is_result: bool
 ) -> Iterator[dict[str, Any]]:
     """Yield the notes that may turn ``built`` into ``value``: first patches, then a snapshot.
 
-    With ``equal_is_enough``, a plain field gets no patch if only its type differs. With
-    ``only_constructor_fields``, only the fields that the object is constructed from get patches.
+    The first notes are empty if there is nothing to patch.
     """
     snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
-    comparison = Comparison(
-        snapshots, equal_is_enough=equal_is_enough, only_constructor_fields=only_constructor_fields
+    collector = PatchCollector(
+        snapshots,
+        equal_is_enough=equal_is_enough,
+        # If an equal copy is enough, an argument leaves its other attributes to its constructor.
+        only_constructor_fields=equal_is_enough and not is_result,
     )
-    if comparison.compare(value, built, []):
-        yield {_PATCHES: comparison.patches} if comparison.patches else {}
+    if collector.try_to_patch(value, built, path=[]):
+        yield {_PATCHES: collector.patches} if collector.patches else {}
     yield {_SNAPSHOT: snapshots.take(value)}
+
+
+# Read and change the notes of a stored object.
 
 
 def add_fields_note(function: Callable[..., Any], name: str, value: Any, typed: Typed) -> Typed:
@@ -245,7 +254,10 @@ def add_fields_note(function: Callable[..., Any], name: str, value: Any, typed: 
 
 
 def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
-    """Return only an object's data, if that gives an equal object and ``EXACT_TYPES`` is off."""
+    """Drop an object's patches or snapshot if it can do without them, and log the ``reason``.
+
+    It can if its data alone gives an equal object, and ``EXACT_TYPES`` is off.
+    """
     if not isinstance(value, Typed) or not value.notes:
         return value
     # Any other note, such as @lenient or @fingerprint, means that the data alone isn't enough.
@@ -280,27 +292,36 @@ def prepare_for_schedule(function: Callable[..., Any], name: str, typed: Typed) 
 
 
 def tag_edited_data(
-    function: Callable[..., Any], name: str, data: Any, former: Any = None
+    function: Callable[..., Any], name: str, data: Any, previous: Any = None
 ) -> Typed:
-    """Tag data from a person or from ``upcast``. ``former`` is what it was made from."""
-    notes = former.notes if isinstance(former, Typed) else {}
-    if isinstance(former, Typed) and former.data == data:
-        return Typed(data, notes)
-    new_notes: dict[str, Any] = {_LENIENT: True} if _LENIENT in notes else {}
+    """Tag data that a person or ``upcast`` has made, perhaps from a ``previous`` stored argument.
+
+    The notes of that argument are carried over as far as they still apply.
+    """
+    old_notes: dict[str, Any] = {}
+    if isinstance(previous, Typed):
+        old_notes = previous.notes
+        if previous.data == data:
+            return Typed(data, old_notes)
+    new_notes: dict[str, Any] = {_LENIENT: True} if _LENIENT in old_notes else {}
     if get_settings().exact_types:
         new_notes[_ENTERED] = True
-    # Keep the patches that still apply. None means that one of them no longer finds its object.
-    patches = carry_patches(notes[_PATCHES], former.data, data) if _PATCHES in notes else []
+    patches: list[Patch] | None = []
+    if _PATCHES in old_notes:
+        patches = carry_patches(old_notes[_PATCHES], previous.data, data)
     if patches:
         new_notes[_PATCHES] = patches
-    elif patches is None or notes.keys() & {_SNAPSHOT, _LOST}:
-        # Attributes are lost. Refuse to build the object if they affect its equality, or if
-        # EXACT_TYPES is on.
-        if FINGERPRINT in notes or get_settings().exact_types:
+    elif patches is None or _SNAPSHOT in old_notes or _LOST in old_notes:
+        # Attributes are lost: the patches no longer fit, and a snapshot never survives an edit.
+        # Refuse to build the object if they affect its equality, or if EXACT_TYPES is on.
+        if FINGERPRINT in old_notes or get_settings().exact_types:
             new_notes[_LOST] = True
         else:
             warn_of_inexact(function, name, "was edited, and lost attributes that aren't data.")
     return Typed(data, new_notes)
+
+
+# Rebuild an object.
 
 
 def rebuild(
@@ -354,7 +375,11 @@ def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     notes = typed.notes
     # A result's classes may have lost fields since it was stored, whose data is then ignored.
     former = FormerFields(notes.get(_FIELDS), annotation) if is_result else None
-    if not notes or not (catalog := get_catalog(annotation)).has_objects:
+    if not notes:
+        return Builder(former=former).build(typed.data, annotation)
+    catalog = get_catalog(annotation)
+    if not catalog.has_objects:
+        # The annotation no longer names a class that the notes could apply to.
         return Builder(former=former).build(typed.data, annotation)
     if _LOST in notes:
         raise Misfit(
@@ -364,20 +389,25 @@ def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     snapshots = Snapshots(catalog, is_result=is_result)
     if _SNAPSHOT in notes:
         return snapshots.restore(notes[_SNAPSHOT])
-    builder: Builder
-    if _ENTERED in notes:
-        # read_value() converts text to the annotated type, such as "12.50" to a Decimal.
-        builder = LenientBuilder(read_value)
-    elif _LENIENT in notes:
-        builder = LenientBuilder(former=former)
-    else:
-        builder = Builder(former=former)
-    built = builder.build(typed.data, annotation)
+    built = _choose_builder(notes, former).build(typed.data, annotation)
     # A model that allows extra fields would hide a renamed field among them.
     if former is not None and (kind := former.find_renamed_extra(built)) is not None:
         raise unknown_field(kind)
-    apply_patches(built, notes.get(_PATCHES, []), snapshots, former.removed if former else ())
+    removed_fields = former.removed if former else ()
+    apply_patches(built, notes.get(_PATCHES, []), snapshots, removed_fields)
     return built
+
+
+def _choose_builder(notes: dict[str, Any], former: FormerFields | None) -> Builder:
+    if _ENTERED in notes:
+        # read_value() converts text to the annotated type, such as "12.50" to a Decimal.
+        return LenientBuilder(read_value)
+    if _LENIENT in notes:
+        return LenientBuilder(former=former)
+    return Builder(former=former)
+
+
+# Errors and warnings.
 
 
 def _describe_without_data(error: Exception, catalog: Catalog) -> str:
@@ -388,6 +418,7 @@ def _describe_without_data(error: Exception, catalog: Catalog) -> str:
         return f"constructing it raised {type(error).__name__}."
     problems = []
     for detail in details:
+        # Hide each part of the location that isn't a field's name, such as a dict's key.
         path = ".".join(part if part in catalog.names else "*" for part in detail["loc"])
         problem = "Field required" if detail["type"] == "missing" else detail["type"]
         problems.append(f"{path}: {problem}" if path else problem)

@@ -23,15 +23,17 @@ from typing import Any, Final
 from .codec import COLLECTION_TAGS, NOTED, PAIRS, TYPED, UNKEPT, split_tag
 from .payloads import encode, not_stored_reason
 
+#: The key id in the guard for collections: tuples, sets, and dicts with integer keys.
 _KEY_ID: Final = "needs django-pgjobs 0.4"
 
 #: An extra argument, so that keys and searches can still read the others.
 GUARD_NAME: Final = "$pgjobs"
 _COLLECTION_GUARD: Final = {"$encrypted": [_KEY_ID, ""]}
-#: For arguments that are to be rebuilt. Releases up to 0.8 remove only the other guard.
+#: For arguments that are to be rebuilt. Releases up to 0.8 remove only the guard above.
 _TYPED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.9", ""]}
 #: For objects that 0.9 would rebuild differently, or not at all.
 _NOTED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.10", ""]}
+_GUARDS: Final = (_COLLECTION_GUARD, _TYPED_GUARD, _NOTED_GUARD)
 
 _MAY_HAVE_COLLECTION_TAG: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
 
@@ -72,11 +74,7 @@ def guard_payload(stored: str, plain: str) -> str:
 
 def unguard_payload(payload: Any) -> Any:
     """Return a parsed payload without its guard."""
-    if isinstance(payload, dict) and payload.get(GUARD_NAME) in (
-        _COLLECTION_GUARD,
-        _TYPED_GUARD,
-        _NOTED_GUARD,
-    ):
+    if isinstance(payload, dict) and payload.get(GUARD_NAME) in _GUARDS:
         return {name: value for name, value in payload.items() if name != GUARD_NAME}
     return payload
 

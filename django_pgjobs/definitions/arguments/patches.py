@@ -5,11 +5,17 @@ The enqueue compares the caller's object (``sent``) with a copy made from that d
 and stores the differences as *patches*. A value in a patch is a *snapshot*, a copy as plain data
 (see snapshots.py). ``Misfit`` means that a value can't be stored or restored.
 
+Suppose that ``Order(payment=Payment(amount=5))`` is passed, and that a Payment's constructor sets
+``_key`` to a random value. The copy gets another key, so this patch is stored::
+
+    {"@at": ["payment"], "@own": {"_key": "a81f"}}
+
 A patch belongs to one model or dataclass in an argument, and has these entries:
 
 - ``@at``: the path to the object. Each *segment* of a path is a key or an index.
-- ``@own``: the attributes that differ in the copy, such as a generated key.
-- ``@replaced``: those of them that are also in the data, which didn't give the right value.
+- ``@own``: the object's *own* attributes, which differ in the copy, and so must be restored.
+- ``@replaced``: the keys of those own attributes that are fields in the data. A validator that
+  changes its input each time can cause that. The other own attributes are *hidden*.
 - ``@derived``: the attributes that the constructor reproduced, but may compute differently on
   another day or in another process.
 - ``@unset``: the fields that a model's caller didn't set, although they are in its data.
@@ -54,7 +60,7 @@ _REPLACED: Final = "@replaced"
 Patch = dict[str, Any]
 
 
-class Comparison:
+class PatchCollector:
     """Collects the patches that turn a built copy into the value that was sent.
 
     Args:
@@ -73,20 +79,26 @@ class Comparison:
         self._equal_is_enough = equal_is_enough
         self._only_constructor_fields = only_constructor_fields
         self._settings = get_settings()
+        # The ids of the models and dataclasses that were met so far.
         self._visited: set[int] = set()
 
-    def compare(self, sent: Any, built: Any, path: list[Any]) -> bool:
-        """Add the patches for a value. Return False if it has to be replaced instead."""
-        kind = type(sent)
+    def try_to_patch(self, sent: Any, built: Any, path: list[Any]) -> bool:
+        """Add the patches that turn ``built`` into ``sent``, which are both at ``path``.
+
+        Return False if patches can't do that, so that the caller has to replace the whole value.
+        """
         if sent is built:
             return True
+        kind = type(sent)
+        is_same_type = kind is type(built)
         if has_fields(kind):
-            if kind is type(built):
-                self._compare_objects(sent, built, path)
-            return kind is type(built)
-        if kind not in (dict, list, tuple) or kind is not type(built):
-            return self._is_good_copy(sent, built)
-        return len(sent) == len(built) and self._compare_items(sent, built, path)
+            if not is_same_type:
+                return False
+            self._patch_object(sent, built, path)
+            return True
+        if is_same_type and kind in (dict, list, tuple):
+            return len(sent) == len(built) and self._try_to_patch_items(sent, built, path)
+        return self._is_good_copy(sent, built)
 
     def _is_good_copy(self, sent: Any, built: Any) -> bool:
         """Return whether the copy of a value that can't be patched is good enough as it is."""
@@ -96,21 +108,21 @@ class Comparison:
             return True
         return find_difference_path(sent, built) is None
 
-    def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
-        """Like ``compare``, for two dicts, lists or tuples of the same length."""
+    def _try_to_patch_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
+        """Like ``try_to_patch``, for two dicts, lists or tuples of the same length."""
         # A dict's keys can't be patched, so they must match already.
         if type(sent) is dict and not all(map(self._is_good_copy, sent, built)):
             return False
         patch_count_before = len(self.patches)
         copies = _parts_by_segment(built)
         for segment, part in _parts_by_segment(sent).items():
-            if not self.compare(part, copies.get(segment, ABSENT), [*path, segment]):
+            if not self.try_to_patch(part, copies.get(segment, ABSENT), [*path, segment]):
                 # The whole collection will be replaced, so drop the patches of its items.
                 del self.patches[patch_count_before:]
                 return False
         return True
 
-    def _compare_objects(self, sent: Any, built: Any, path: list[Any]) -> None:
+    def _patch_object(self, sent: Any, built: Any, path: list[Any]) -> None:
         """Add the patch for a model or a dataclass, and those of the objects inside it."""
         self._visited.add(id(sent))
         patch: Patch = {_OWN: {}, _DERIVED: {}, _REPLACED: []}
@@ -120,23 +132,24 @@ class Comparison:
         # patched.
         for name, value in inputs.items():
             segment = stored_name(type(sent), name)
-            if not self.compare(value, copies.get(name, ABSENT), [*path, segment]):
+            if not self.try_to_patch(value, copies.get(name, ABSENT), [*path, segment]):
                 with suppress(Misfit, RecursionError):
                     patch[_OWN][name] = self._snapshots.take(value)
                     patch[_REPLACED].append(segment)
         # Then the other attributes, such as private ones.
         for name, value in read_attributes(sent).items():
-            if name not in inputs and not self._only_constructor_fields:
-                # What can't be stored is left to the constructor. The caller checks the result.
-                with suppress(Misfit, RecursionError):
-                    self._add_attribute(patch, type(sent), name, value, copies.get(name, ABSENT))
+            if name in inputs or self._only_constructor_fields:
+                continue
+            # What can't be stored is left to the constructor. objects.py checks the result.
+            with suppress(Misfit, RecursionError):
+                self._add_attribute(patch, type(sent), name, value, copies.get(name, ABSENT))
         if is_model(type(sent)) and self._settings.exact_types:
             patch[_UNSET] = sorted(built.model_fields_set - sent.model_fields_set)
         if entries := {key: entry for key, entry in patch.items() if entry}:
             self.patches.append({_AT: path} | entries)
 
     def _add_attribute(self, patch: Patch, kind: Any, name: str, value: Any, copy: Any) -> None:
-        """Add an attribute that isn't in the data."""
+        """Add an attribute that isn't in the data. ``copy`` is its value in the built object."""
         # Skip a reference to an object of the same argument, such as a link to its parent.
         if id(value) in self._visited:
             return
@@ -146,6 +159,8 @@ class Comparison:
             return
         snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
+        # Leave it out if the constructor gives it again, or if the project refuses secrets and the
+        # object is equal without it.
         refuses_secrets = self._equal_is_enough and self._settings.secrets == "refuse"
         omits_secrets = is_derived or refuses_secrets
         if omits_secrets and is_suspect_text(encode_value({name: snapshot}, name)):
@@ -156,7 +171,8 @@ class Comparison:
         """Return whether to store an attribute that the constructor has reproduced."""
         is_field = name in field_names(kind)
         # Without EXACT_TYPES, only the fields of a dataclass qualify.
-        if not self._settings.exact_types and (is_model(kind) or not is_field):
+        is_dataclass_field = is_field and not is_model(kind)
+        if not self._settings.exact_types and not is_dataclass_field:
             return False
         # Store only scalars and plain fields. Any other value may be shared with the rest of the
         # process, like a client or a registry, and must not be replaced by a copy.
@@ -186,6 +202,7 @@ class _PathFinder:
         self._parts: dict[int, dict[Any, Any]] = {}
 
     def find(self, path: list[Any]) -> Any:
+        """Return the value at ``path``, or ABSENT."""
         value = self._root
         for segment in path:
             if id(value) not in self._parts:
@@ -197,19 +214,24 @@ class _PathFinder:
 def apply_patches(
     built: Any, patches: list[Patch], snapshots: Snapshots, removed: Collection[str] = ()
 ) -> None:
-    """Put the recorded state back, except that of ``removed`` fields, or raise Misfit."""
+    """Set the attributes in ``patches`` on the objects in ``built``, or raise Misfit.
+
+    ``removed`` has the fields that a result's classes have lost, whose attributes are skipped.
+    """
     paths = _PathFinder(built)
     for patch in patches:
         instance = paths.find(patch[_AT])
         # The path leads to no object. That is an error if it loses attributes that nothing can
         # compute again, unless the object was in a removed field.
         if not has_fields(type(instance)):
-            if _OWN in patch and not any(segment in removed for segment in patch[_AT]):
+            is_in_removed_field = any(segment in removed for segment in patch[_AT])
+            if _OWN in patch and not is_in_removed_field:
                 raise Misfit("an object with stored attributes is no longer there.")
             continue
         state = read_attributes(instance)
         _restore_derived(instance, state, patch, snapshots)
         for name, snapshot in patch.get(_OWN, {}).items():
+            # ``removed`` is shared by all classes of the result, so this one may still have it.
             if name in state or name not in removed:
                 set_attribute(instance, name, snapshots.restore(snapshot))
         forget_caches(instance)
@@ -242,41 +264,45 @@ def without_derived(patches: list[Patch]) -> list[Patch]:
 
 
 def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | None:
-    """Return the patches for data that was edited, or None if their objects can't be recognized.
+    """Return the patches that still apply after an argument's data was edited to ``new``.
 
-    An edited object keeps its own attributes, and derives the others again.
+    An unchanged object keeps its patch. An edited one keeps its own attributes, and derives the
+    others again. Return None if own attributes would be lost, because nothing can restore them.
     """
     before = _PathFinder(old)
     after = _PathFinder(new)
     carried = []
     for patch in patches:
         path = patch[_AT]
-        old_data = before.find(path)
-        new_data = after.find(path)
-        # The items of a list may have changed places, so check each one on the path.
-        list_paths = [
-            path[: index + 1] for index, segment in enumerate(path) if isinstance(segment, int)
-        ]
-        # Drop the patch if its object is gone or may be another one. If the patch has own
-        # attributes, which nothing can restore, give up instead.
-        is_found = isinstance(old_data, dict) and isinstance(new_data, dict)
-        is_same_object = is_found and all(
-            _is_same_item(before.find(list_path), after.find(list_path))
-            for list_path in list_paths
-        )
-        if not is_same_object:
+        if not _leads_to_same_object(path, before, after):
             if _OWN in patch:
                 return None
-        elif old_data == new_data:
+            continue
+        old_data = before.find(path)
+        new_data = after.find(path)
+        if old_data == new_data:
             carried.append(patch)
         elif _OWN in patch:
-            for key in patch.get(_REPLACED, ()):
-                # Give up if the edit changed a field that the patch replaces. Its data didn't give
-                # the right value before, so the new data may not either.
-                if old_data.get(key) != new_data.get(key, ABSENT):
-                    return None
+            # Give up if the edit changed a field that the patch replaces. Its data didn't give the
+            # right value before, so the new data may not either.
+            replaced = patch.get(_REPLACED, ())
+            if any(old_data.get(key) != new_data.get(key, ABSENT) for key in replaced):
+                return None
             carried.append({_AT: path, _OWN: patch[_OWN]})
     return carried
+
+
+def _leads_to_same_object(path: list[Any], before: _PathFinder, after: _PathFinder) -> bool:
+    """Return False if an edit has removed the object at ``path``, or may have swapped it."""
+    if not (isinstance(before.find(path), dict) and isinstance(after.find(path), dict)):
+        return False
+    # The items of a list may have changed places, so check each one on the path.
+    for index, segment in enumerate(path):
+        if isinstance(segment, int):
+            item_path = path[: index + 1]
+            if not _is_same_item(before.find(item_path), after.find(item_path)):
+                return False
+    return True
 
 
 def _is_same_item(first: Any, second: Any) -> bool:

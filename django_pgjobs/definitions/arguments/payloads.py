@@ -48,7 +48,7 @@ _UNDECODABLE: Final = (
 )
 
 
-#: See the statement erase_jobs.
+#: The key that marks a payload whose arguments were erased. See the statement erase_jobs.
 ERASED: Final = "$erased"
 
 
@@ -61,6 +61,7 @@ def encode_payload(
         InvalidPayload: a value cannot be restored exactly. The error contains its path.
         PayloadTooLarge: the UTF-8 size exceeds ``max_bytes``. The error names ``setting``.
     """
+    # Estimate the size first, unless all arguments are scalars or short strings.
     for value in arguments.values():
         is_small = len(value) <= max_bytes if isinstance(value, str) else type(value) in _SMALL
         if not is_small:
@@ -107,6 +108,7 @@ def _minimum_size(value: Any, max_bytes: int) -> int:
     unvisited = [(value, 1)]
     while unvisited:
         value, depth = unvisited.pop()
+        # Count a pydantic model or a dataclass as its data. The cheap tests come first.
         if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
             value = value.root if is_root_model(type(value)) else constructor_inputs(value)
         if isinstance(value, _SIZED):

@@ -15,7 +15,8 @@ from ..gates.keys import normalize_names
 if TYPE_CHECKING:
     from ..definition import JobDefinition
 
-_KEYS: Final = (
+#: The end of two error messages.
+_KEY_OPTIONS_TEXT: Final = (
     "tenant_by, group_by, unique_by, a limit or the breaker, whose keys are stored unencrypted"
 )
 
@@ -34,14 +35,16 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     choice = by_default if job.encrypt is None else job.encrypt
     if choice is False:
         return []
-    # stored_names() maps the argument of a Django task to "args" and "kwargs".
-    unencrypted_names = {
-        name for name in names_in_keys(job) if job.stored_names([name]) == (name,)
-    }
+    unencrypted_names = {name for name in names_in_keys(job) if _is_stored_by_name(job, name)}
     candidates = [name for name in names if name not in unencrypted_names]
     if choice is True:
         return candidates
     return [name for name in candidates if name in choice]
+
+
+def _is_stored_by_name(job: JobDefinition, name: str) -> bool:
+    """Return whether an argument has its own key in the payload, unlike that of a Django task."""
+    return job.stored_names([name]) == (name,)
 
 
 def explain_unencrypted(job: JobDefinition, name: str, *, by_default: bool) -> str:
@@ -63,12 +66,17 @@ def encrypt_problems(job: JobDefinition, signature: inspect.Signature) -> list[s
     if choice is None or isinstance(choice, bool):
         names = set(signature.parameters) - names_in_keys(job)
         if choice and signature.parameters and not names:
-            return [f"encrypt would have no effect, because every argument is used in {_KEYS}."]
+            return [
+                "encrypt would have no effect, because every argument is used in "
+                f"{_KEY_OPTIONS_TEXT}."
+            ]
         return []
     if not (isinstance(choice, tuple) and all(isinstance(name, str) for name in choice)):
         return [f"encrypt must be True, False or a list of argument names, not {choice!r}."]
-    return _name_problems("encrypt", choice, signature) or [
-        f"encrypt lists {name!r}, which is also used in {_KEYS}."
+    if problems := _name_problems("encrypt", choice, signature):
+        return problems
+    return [
+        f"encrypt lists {name!r}, which is also used in {_KEY_OPTIONS_TEXT}."
         for name in choice
         if name in names_in_keys(job)
     ]

@@ -107,21 +107,17 @@ def keyword_parameters(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by keyword."""
     by_name = {inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY}
     parameters = signature.parameters.values()
-    return (
-        tuple(signature.parameters)
-        if {parameter.kind for parameter in parameters} <= by_name
-        else None
-    )
+    if {parameter.kind for parameter in parameters} <= by_name:
+        return tuple(signature.parameters)
+    return None
 
 
 def positional_parameters(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by position."""
     parameters = signature.parameters.values()
-    return (
-        tuple(signature.parameters)
-        if all(parameter.kind in _POSITIONAL for parameter in parameters)
-        else None
-    )
+    if all(parameter.kind in _POSITIONAL for parameter in parameters):
+        return tuple(signature.parameters)
+    return None
 
 
 def flatten(bound: inspect.BoundArguments) -> dict[str, Any]:
