@@ -77,6 +77,7 @@ def apply_declaration(
     arguments = encoded_arguments(payload, defaults)
     key = None
     if declared.unique_by is not None:
+        # With an empty unique_by, all jobs share one key.
         key = named_key(arguments, declared.unique_by) if declared.unique_by else "*"
     return replace(
         firing,

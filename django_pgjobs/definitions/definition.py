@@ -145,7 +145,7 @@ class JobDefinition:
     #: Whether ``unique_by`` was left out, so that the key is built from all arguments.
     has_implied_key: bool = dataclasses.field(init=False, repr=False)
 
-    #: Whether it stands for a task of another framework. Its arguments may then be as large as
+    #: Whether it stands for a Celery task. Its arguments may then be as large as
     #: MAX_STORED_PAYLOAD_BYTES even without a storage.
     is_foreign: ClassVar[bool] = False
     lifecycle: ClassVar[Lifecycle] = Lifecycle()
@@ -261,7 +261,9 @@ class JobDefinition:
     @property
     def task_parameters(self) -> Sequence[str]:
         """The names of a task's positional parameters. A job stores nothing by position."""
-        names: Sequence[str] = getattr(self.function, PARAMETERS, list)()
+        # A Celery task's handler has a function that returns them. For others, list() gives none.
+        read_names = getattr(self.function, PARAMETERS, list)
+        names: Sequence[str] = read_names()
         return names
 
     @property

@@ -255,7 +255,8 @@ class Registry:
         """Like ``find``, but fall back to the finders, which may import a module."""
         definition = self._definitions.get(name) or self.find(name)
         if definition is None:
-            return next(filter(None, (find(name) for find in self.finders)), None)
+            answers = (find(name) for find in self.finders)
+            return next(filter(None, answers), None)
         return definition
 
     @property

@@ -172,7 +172,9 @@ def is_retryable(
     pydantic_errors = (
         kind for kind in type(error).__mro__ if _dotted_path(kind) in _DISCARDED_OF_PYDANTIC
     )
-    return _is_retried_by_class(type(error), RETRIED, (*DISCARDED, *pydantic_errors)) is not False
+    verdict = _is_retried_by_class(type(error), RETRIED, (*DISCARDED, *pydantic_errors))
+    is_unlisted = verdict is None
+    return is_unlisted or bool(verdict)
 
 
 def chosen_delay(

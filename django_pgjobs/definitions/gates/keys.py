@@ -141,7 +141,9 @@ def shared_key(
     Pass ``tenant_id`` only if each tenant has its own limit or breaker.
     """
     parts = [] if tenant_id is None else [f"tenant {tenant_id}"]
-    return ",".join(parts + ([arguments_key(arguments, names)] if names else []))
+    if names:
+        parts += [arguments_key(arguments, names)]
+    return ",".join(parts)
 
 
 def split_key(key: str) -> tuple[int | None, str]:

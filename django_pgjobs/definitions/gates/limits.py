@@ -72,6 +72,7 @@ class Limit:
         object.__setattr__(self, "by", normalize_names(self.by))
         if problem := next(_problems(self), None):
             raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")
+        # Take whichever of concurrency and its alias the caller has changed, and store it in all.
         value = self.at_a_time if self.concurrency == self._original else self.concurrency
         for name in ("concurrency", "at_a_time", "_original"):
             object.__setattr__(self, name, value)

@@ -85,6 +85,8 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
+        # make_plain() turns subclasses of int and str into the built-in types. That would lose the
+        # key that a hashed tenant id carries, and the type _Undeclared, so restore both after it.
         tenant = tenant_id_with_key(self.tenant)
         declares_overlap = self.declares_overlap
         make_plain(self)
@@ -114,8 +116,14 @@ class ScheduleOptions:
 
 
 def one_at_a_time(*, declares_overlap: bool) -> bool | None:
-    """Return the value of the column ``one_at_a_time`` for a schedule that is saved now."""
-    return True if get_settings().strict_schedules and not declares_overlap else None
+    """Return the value of the column ``one_at_a_time`` for a schedule that is saved now.
+
+    True makes its runs wait for each other, although its ``overlap`` is "allow". Otherwise it is
+    None, not False, as in the rows that are older than the column.
+    """
+    if get_settings().strict_schedules and not declares_overlap:
+        return True
+    return None
 
 
 def stored_expression(options: ScheduleOptions) -> str:

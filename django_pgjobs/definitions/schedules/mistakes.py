@@ -93,7 +93,9 @@ def _is_uneven(field: Field, step: int) -> bool:
     # Nobody expects */2 in a day field to be exact, but */7 and */14 are meant as weeks.
     if field is DAY:
         return step >= _DAYS_IN_WEEK
-    return step > _DAYS_IN_WEEK if field is WEEKDAY else len(field.cycle) % step != 0
+    if field is WEEKDAY:
+        return step > _DAYS_IN_WEEK
+    return len(field.cycle) % step != 0
 
 
 def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:

@@ -187,7 +187,7 @@ def build_firing(
 def _dict_order_in_code(
     schedules: Iterable[Schedule], definition: JobDefinition, payload: str
 ) -> str | None:
-    """Return the order of dict keys in the one of ``schedules`` that has this stored payload."""
+    """Find the schedule in the code that has this stored payload, and return its key order."""
     stored = json.loads(payload)
     if not isinstance(stored, dict):
         return None

@@ -301,7 +301,8 @@ def change_at(wall: datetime, zone: ZoneInfo) -> ClockChange | None:
     # Find the second of the change by binary search.
     earlier, later = sorted((naive - before, naive - after))
     while later - earlier > _SECOND:
-        middle = earlier + (later - earlier) // _SECOND // 2 * _SECOND
+        seconds_between = (later - earlier) // _SECOND
+        middle = earlier + seconds_between // 2 * _SECOND
         if _offset(middle.replace(tzinfo=UTC).astimezone(zone)) == before:
             earlier = middle
         else:

@@ -35,7 +35,7 @@ def key_to_store(tenant: int, job: JobDefinition | None) -> str | None:
     """Return the key for a job or its schedule. ``job`` is None in a process without its code.
 
     A string may be personal, such as an email address, so it isn't stored beside encrypted
-    arguments. Declaring ``tenant_by`` makes it readable.
+    arguments. With ``tenant_by`` it is, because that argument isn't encrypted anyway.
     """
     is_text = isinstance(tenant, HashedTenant) and isinstance(tenant.key, str)
     return None if is_text and _hides_text_key(job) else stored_key(tenant)
@@ -79,9 +79,8 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
     # the caller may have got it from tenant_number(). So ask the model first, if there is one.
     key: TenantKey | None = None
     if (model := _tenant_model()) is not None:
-        key = read_outside_event_loop(lambda: find_keys(model, [tenant_id], now=monotonic())).get(
-            tenant_id
-        )
+        keys = read_outside_event_loop(lambda: find_keys(model, [tenant_id], now=monotonic()))
+        key = keys.get(tenant_id)
     elif not isinstance(tenant, HashedTenant):
         # The job has stored that its key is this integer.
         key = tenant_id
