@@ -84,7 +84,8 @@ def parse_datetime(
     now = now or datetime.now(UTC)
     try:
         if isinstance(value, datetime):
-            return value if value.utcoffset() is not None else _localize(value, zone, "", value)
+            is_aware = value.utcoffset() is not None
+            return value if is_aware else _localize(value, zone, suffix="", value=value)
         text = value.isoformat() if isinstance(value, date) else clean_text(value)
         day, rest = _split_date(text, now.astimezone(zone).date(), value)
         if day is None:
@@ -103,7 +104,7 @@ def parse_absolute_time(value: str, zone: tzinfo) -> date | datetime:
 
     A time without a zone stays naive. ``zone`` is only used to resolve an abbreviation like CET.
     """
-    day, rest = _split_date(clean_text(value), None, value)
+    day, rest = _split_date(clean_text(value), today=None, value=value)
     if day is None:
         raise ParseError(_NO_DATE, value)
     if not rest:
@@ -235,7 +236,8 @@ def _read_offset(text: str) -> timezone | None:
 def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datetime:
     """Add the time zone that ``suffix`` names, or else ``zone``."""
     # In "+01:00[Europe/Berlin]" and "+0100 CET", the offset says it all.
-    if offset := _read_offset(re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)):
+    without_zone_name = re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)
+    if offset := _read_offset(without_zone_name):
         return wall.replace(tzinfo=offset)
     # Try both readings of the local time. Their offsets differ only when the clocks change, and
     # then an abbreviation such as CEST can choose between them.
@@ -250,7 +252,7 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
                 "Europe/Berlin."
             )
             raise ParseError(template, value)
-        return _localize(wall, parse_time_zone(suffix.strip("[]()")), "", value)
+        return _localize(wall, parse_time_zone(suffix.strip("[]()")), suffix="", value=value)
     # The UTC offsets before and after a clock change. At any other time they are equal.
     before, after = (candidate.utcoffset() or timedelta(0) for candidate in (first, second))
     is_skipped = before < after

@@ -27,6 +27,8 @@ _REPR.maxlevel = 3
 #: Characters that come along unseen when text is pasted, and the typographic minus.
 _PASTED: Final = dict.fromkeys(map(ord, "\u200b\u200e\u200f\u2060\ufeff")) | {0x2212: "-"}
 
+_QUOTE_PAIRS: Final = frozenset({'""', "''", "\u201c\u201d", "\u2018\u2019"})
+
 
 class ParseError(ValueError):
     """A value cannot be read. The message quotes it, and says why and what to write instead."""
@@ -72,7 +74,10 @@ def shorten(message: str) -> str:
 
 
 def clean_text(value: object) -> str:
-    """Return a short string with normalized spaces and no quotes, and "" for any other value."""
+    """Return typed or pasted text with its spaces normalized, and without quotes around it.
+
+    Return "" if the value is no string or is too long, so that the caller reports it as invalid.
+    """
     if not isinstance(value, str) or len(value := value.strip()) > _MAX_TEXT:
         return ""
     # NFKC would turn 10² into 102, so only digits and spaces of other scripts are converted.
@@ -83,10 +88,5 @@ def clean_text(value: object) -> str:
 
 def unquote(text: str) -> str:
     """Remove the quotes that an env file or a Windows shell leaves around a value."""
-    is_quoted = len(text) > 1 and text[0] + text[-1] in {
-        '""',
-        "''",
-        "\u201c\u201d",
-        "\u2018\u2019",
-    }
+    is_quoted = len(text) > 1 and text[0] + text[-1] in _QUOTE_PAIRS
     return text[1:-1] if is_quoted else text

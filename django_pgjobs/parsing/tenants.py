@@ -65,7 +65,8 @@ def tenant_number(key: str | UUID) -> int:
     if not isinstance(key, str | UUID) or not str(key):
         raise InvalidOption(f"A tenant key must be a non-empty string or a UUID, not {key!r}.")
     digest = sha256(str(key).encode("utf-8", "surrogatepass")).digest()
-    return int.from_bytes(digest[:8]) >> 1 or 1
+    # Keep 63 bits, so that it fits a bigint. 0 is taken, because it means no tenant.
+    return (int.from_bytes(digest[:8]) >> 1) or 1
 
 
 def plain_tenant(value: Any) -> Any:
