@@ -1,7 +1,7 @@
 """Actions on a single job. Each has a URL below the job's page.
 
-``JobAction`` is the confirmation page of all of them. The actions themselves are the constants at
-the end of this module, and the class compares itself with those where one needs special treatment.
+The actions are the constants at the end of this module. Each is a ``JobAction``, which is also its
+confirmation page. An action whose page or form needs something more has a small subclass.
 The pages call a redrive "Retry".
 """
 
@@ -25,7 +25,6 @@ from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspect
 from ...administration.operations.priorities import prioritize
 from ...administration.operations.rescheduling import RESCHEDULE_JOB, replay_workflow, reschedule
 from ...celery.messages import find_task_id
-from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
@@ -37,10 +36,10 @@ from ...producer.handles.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import ExtraPagesAdmin, may_see_payloads, reason_field
-from ..common.fields import IntegerField
+from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation
+from .action_forms import PriorityForm, TimeForm
 from .clone_form import CloneForm
 from .handler_state import INSPECT_FOR
 from .model_admins import JOB_ACTIONS
@@ -50,33 +49,27 @@ _UNFINISHED: Final = frozenset(JobStatus) - FINAL
 _WAITING: Final = _UNFINISHED - {JobStatus.RUNNING}
 
 
-class TimeForm(forms.Form):
-    """Asks for a job's new start time."""
-
-    at = forms.DateTimeField(
-        label=gettext_lazy("Earliest start"),
-        widget=forms.DateTimeInput(attrs={"type": "datetime-local"}),
-    )
-    reason = reason_field(required=False)
-
-
-class PriorityForm(forms.Form):
-    """Asks for a job's new priority."""
-
-    priority = IntegerField(
-        label=gettext_lazy("Priority"),
-        min_value=PRIORITIES.start,
-        max_value=PRIORITIES.stop - 1,
-        help_text=gettext_lazy("Jobs with a higher priority run first."),
-    )
-    reason = reason_field(required=False)
-
-
 class Result(NamedTuple):
-    """A success message, empty if the job's status had changed, and the job to show next."""
+    """An action's success message, and the job to show next.
+
+    The message is empty if nothing was done, because the job's status had changed meanwhile.
+    """
 
     message: str
     job_id: int
+
+
+class Explanation(NamedTuple):
+    """What a confirmation page says about an action on one job.
+
+    Attributes:
+        alternative: the label and URL of another action, which the user may want instead.
+        is_futile: whether a retry would only raise a step's recorded failure again.
+    """
+
+    paragraphs: list[object]
+    alternative: dict[str, Any] | None = None
+    is_futile: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -106,85 +99,58 @@ class JobAction(Confirmation[BaseJob]):
     @property
     def name(self) -> str:
         """The last part of its URL."""
+        # Compare labels, because this may be a copy that ``replace()`` has made.
         return next(name for name, find in JOB_ACTIONS.items() if find().label is self.label)
+
+    @property
+    def is_redrive(self) -> bool:
+        """Whether it is a redrive, either plain or from a step."""
+        return self.permission == operations.REDRIVE_JOB
+
+    def exists_for(self, job: BaseJob) -> bool:
+        """Return whether this kind of job has the action at all, whatever its status."""
+        return True
 
     def refusal(self, job: BaseJob) -> str:
         """Say why a job can't be retried although its status fits, or return "" if it can."""
-        return explain_refusal(job) if self.permission == operations.REDRIVE_JOB else ""
+        return explain_refusal(job) if self.is_redrive else ""
 
     def warnings(self, job: BaseJob) -> list[str]:
         """Return what the confirmation page says before anything else."""
-        return warn_of_restart(job) if self.permission == operations.REDRIVE_JOB else []
+        return warn_of_restart(job) if self.is_redrive else []
+
+    def explain(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> Explanation:
+        """Say what the action will do to this job."""
+        return Explanation(list(self.paragraphs))
 
     def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view either job table: jobs move between them."""
         return bool(visible_jobs(page.admin_site, request))
 
     def is_allowed(self, request: HttpRequest) -> bool:
-        if self is RUN_AGAIN and not has_permission(request.user, operations.REDRIVE_JOB):
-            return False
         if self.needs_payloads and not may_see_payloads(request):
             return False
         return super().is_allowed(request)
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
-        # A Celery task, which has a task id, can't be cloned.
-        if job is None or (self.form is CloneForm and find_task_id(job.meta)):
+        if job is None or not self.exists_for(job):
             raise Http404
         return self.confirm(page, request, job)
-
-    def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
-        if self.form is CloneForm:
-            return CloneForm(job, data)
-        form = self.form(data, initial={"priority": job.priority})
-        if job.tenant_id and "priority" in form.fields:
-            text = _("Within a tenant, jobs with a higher priority run first.")
-            form.fields["priority"].help_text = text
-        if self.run is _cancel and steps_of(job).exists():
-            label = _("Also cancel the jobs that it has enqueued")
-            form.fields["children"] = forms.BooleanField(label=label, required=False)
-        return form
 
     def describe(
         self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob
     ) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
-        paragraphs = list(self.paragraphs)
-        # A link to another action, which may be what the user wants instead.
-        alternative = None
-        if self in (CANCEL, FORCE_STOP) and isinstance(job, ActiveJob):
-            visible = visible_jobs(page.admin_site, request)[ActiveJob]
-            # Say what happens to its dependents, after the first paragraph.
-            paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
-            paragraphs += _describe_celery_cancellation(job)
-            if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
-                url = admin_url(request, "activejob", "act-run-again", job.pk)
-                alternative = {"label": RUN_AGAIN.label, "url": url}
-        # Whether a retry would only raise a step's recorded failure again.
-        is_futile = False
-        if self is REDRIVE:
-            order = warn_of_order(is_grouped=job.group_key is not None)
-            paragraphs += filter(None, [*describe_retry(job), order])
-            is_futile = find_repeated_failure(job) is not None
-            if is_futile:
-                url = admin_url(request, job._meta.model_name, "act-redrive-from", job.pk)
-                alternative = {"label": _("Retry from a step"), "url": url}
-        if self is RUN and find_wait(job):
-            paragraphs.append(
-                _(
-                    "The handler is replayed, without running its finished steps again. If its "
-                    "code still has this wait, it goes on waiting until the same deadline. If a "
-                    "deploy has removed the wait, it continues with the steps after it."
-                )
-            )
+        explanation = self.explain(page, request, job)
+        paragraphs = explanation.paragraphs
         if refusal := self.refusal(job):
             paragraphs = [refusal]
         return {
-            "is_futile": is_futile,
+            "is_futile": explanation.is_futile,
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
             "paragraphs": [*self.warnings(job), *paragraphs],
-            "alternative": alternative,
+            "alternative": explanation.alternative,
             "button": self.label,
             "back": back,
             "parents": [(str(job.pk), back)],
@@ -208,6 +174,92 @@ class JobAction(Confirmation[BaseJob]):
             text = _("Nothing was changed because the job is now %(status)s.") % {"status": status}
             page.message_user(request, text, messages.WARNING)
         return HttpResponseRedirect(admin_url(request, job._meta.model_name, "change", job_id))
+
+
+class _RedriveAction(JobAction):
+    """Says what the retry will repeat. If that is futile, suggests a retry from a step."""
+
+    def explain(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> Explanation:
+        paragraphs = list(self.paragraphs)
+        order_warning = warn_of_order(is_grouped=job.group_key is not None)
+        paragraphs += filter(None, [*describe_retry(job), order_warning])
+        if find_repeated_failure(job) is None:
+            return Explanation(paragraphs)
+        url = admin_url(request, job._meta.model_name, "act-redrive-from", job.pk)
+        alternative = {"label": _("Retry from a step"), "url": url}
+        return Explanation(paragraphs, alternative, is_futile=True)
+
+
+class _RunNowAction(JobAction):
+    """Says what running now means for a workflow that is suspended at a wait."""
+
+    def explain(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> Explanation:
+        paragraphs = list(self.paragraphs)
+        if find_wait(job):
+            paragraphs.append(
+                _(
+                    "The handler is replayed, without running its finished steps again. If its "
+                    "code still has this wait, it goes on waiting until the same deadline. If a "
+                    "deploy has removed the wait, it continues with the steps after it."
+                )
+            )
+        return Explanation(paragraphs)
+
+
+class _StopAction(JobAction):
+    """Says what happens to the job's dependents, and suggests running a running job again."""
+
+    def explain(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> Explanation:
+        if not isinstance(job, ActiveJob):
+            return super().explain(page, request, job)
+        visible = visible_jobs(page.admin_site, request)[ActiveJob]
+        dependents = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
+        effect, *details = self.paragraphs
+        paragraphs = [effect, *dependents, *details, *_describe_celery_cancellation(job)]
+        if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
+            url = admin_url(request, "activejob", "act-run-again", job.pk)
+            return Explanation(paragraphs, alternative={"label": RUN_AGAIN.label, "url": url})
+        return Explanation(paragraphs)
+
+
+class _CancelAction(_StopAction):
+    """Also offers to cancel the children of a workflow."""
+
+    def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
+        form = self.form(data)
+        if steps_of(job).exists():
+            label = _("Also cancel the jobs that it has enqueued")
+            form.fields["children"] = forms.BooleanField(label=label, required=False)
+        return form
+
+
+class _RunAgainAction(JobAction):
+    """Needs the permission to redrive as well as the permission to cancel."""
+
+    def is_allowed(self, request: HttpRequest) -> bool:
+        return has_permission(request.user, operations.REDRIVE_JOB) and super().is_allowed(request)
+
+
+class _PriorityAction(JobAction):
+    """Starts its form with the job's current priority."""
+
+    def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
+        form = self.form(data, initial={"priority": job.priority})
+        if job.tenant_id:
+            text = _("Within a tenant, jobs with a higher priority run first.")
+            form.fields["priority"].help_text = text
+        return form
+
+
+class _CloneAction(JobAction):
+    """Builds its form from the job's arguments."""
+
+    def exists_for(self, job: BaseJob) -> bool:
+        # A Celery task, which has a task id, can't be cloned.
+        return not find_task_id(job.meta)
+
+    def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
+        return CloneForm(job, data)
 
 
 def _describe_celery_cancellation(job: ActiveJob) -> list[str]:
@@ -240,8 +292,8 @@ def actions_for_job(
         is_restarted: The job's unique key was enqueued again while it was being cancelled.
     """
     for action in (find() for find in JOB_ACTIONS.values()):
-        # The actions on steps have their own buttons, and a Celery task can't be cloned.
-        if action.is_step_action or (action is CLONE and find_task_id(job.meta)):
+        # The actions on steps have their buttons next to the steps.
+        if action.is_step_action or not action.exists_for(job):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
         if is_suspended and action is RESCHEDULE:
@@ -330,14 +382,14 @@ def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return Result(_("No clone was created because it would duplicate this job."), enqueued.id)
 
 
-REDRIVE: Final[JobAction] = JobAction(
+REDRIVE: Final[JobAction] = _RedriveAction(
     label=gettext_lazy("Retry"),
     permission=operations.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
     needs_confirmation=False,
 )
-RUN: Final[JobAction] = JobAction(
+RUN: Final[JobAction] = _RunNowAction(
     label=gettext_lazy("Run now"),
     permission=RESCHEDULE_JOB,
     statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
@@ -352,7 +404,7 @@ INSPECT: Final[JobAction] = JobAction(
     form=forms.Form,
     needs_confirmation=False,
 )
-CANCEL: Final[JobAction] = JobAction(
+CANCEL: Final[JobAction] = _CancelAction(
     label=gettext_lazy("Cancel job"),
     permission=operations.CANCEL_JOB,
     statuses=_UNFINISHED,
@@ -363,7 +415,7 @@ CANCEL: Final[JobAction] = JobAction(
     ),
     is_dangerous=True,
 )
-FORCE_STOP: Final[JobAction] = JobAction(
+FORCE_STOP: Final[JobAction] = _StopAction(
     label=gettext_lazy("Force stop"),
     permission=operations.CANCEL_JOB,
     statuses=frozenset({JobStatus.RUNNING}),
@@ -382,9 +434,10 @@ FORCE_STOP: Final[JobAction] = JobAction(
     ),
     is_dangerous=True,
 )
-RUN_AGAIN: Final[JobAction] = replace(
-    FORCE_STOP,
+RUN_AGAIN: Final[JobAction] = _RunAgainAction(
     label=gettext_lazy("Stop and run again"),
+    permission=operations.CANCEL_JOB,
+    statuses=frozenset({JobStatus.RUNNING}),
     run=_run_again,
     paragraphs=(
         gettext_lazy(
@@ -393,6 +446,7 @@ RUN_AGAIN: Final[JobAction] = replace(
         ),
         FORCE_STOP.paragraphs[-1],
     ),
+    is_dangerous=True,
     is_minor=True,
 )
 RESCHEDULE: Final[JobAction] = JobAction(
@@ -403,7 +457,7 @@ RESCHEDULE: Final[JobAction] = JobAction(
     form=TimeForm,
     is_minor=True,
 )
-PRIORITY: Final[JobAction] = JobAction(
+PRIORITY: Final[JobAction] = _PriorityAction(
     label=gettext_lazy("Change priority"),
     permission=RESCHEDULE_JOB,
     statuses=_WAITING,
@@ -411,7 +465,7 @@ PRIORITY: Final[JobAction] = JobAction(
     form=PriorityForm,
     is_minor=True,
 )
-CLONE: Final[JobAction] = JobAction(
+CLONE: Final[JobAction] = _CloneAction(
     label=gettext_lazy("Clone with different arguments"),
     permission=CLONE_JOB,
     statuses=frozenset(JobStatus),

@@ -172,81 +172,81 @@ def format_run_time(job: CompletedJob) -> str:
     return duration(job.completed_at - job.locked_at) if job.locked_at else NONE
 
 
-def _error(job: ActiveJob | CompletedJob, facts: RowDetails) -> SafeString:
-    attempt = facts.attempts.get(job.pk)
+def _error(job: ActiveJob | CompletedJob, details: RowDetails) -> SafeString:
+    attempt = details.attempts.get(job.pk)
     source = job if isinstance(job, CompletedJob) else attempt
-    text = error_text(source, shows_payloads=facts.shows_payloads) if source else ""
+    text = error_text(source, shows_payloads=details.shows_payloads) if source else ""
     location = error_location(attempt.end_of_traceback) if attempt else ""
     return format_html("{}<small>{}</small>", shorten(text) or NONE, location)
 
 
-def _attempts(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
+def _attempts(job: ActiveJob | CompletedJob, details: RowDetails) -> str:
     return f"{job.attempt} / {job.max_attempts}"
 
 
-def _run_time(job: ActiveJob, facts: RowDetails) -> SafeString:
-    length = running_for(job, facts.now)
-    html = time_with_tooltip(job.locked_at or facts.now, duration(length))
-    if is_unusual(length, facts.usual.get(job.job_name)):
+def _run_time(job: ActiveJob, details: RowDetails) -> SafeString:
+    length = running_for(job, details.now)
+    html = time_with_tooltip(job.locked_at or details.now, duration(length))
+    if is_unusual(length, details.usual.get(job.job_name)):
         return format_html('<span class="pg-alarm">{}</span>', html)
     return html
 
 
-def _typical_run_time(job: ActiveJob, facts: RowDetails) -> str:
-    usual = facts.usual.get(job.job_name)
+def _typical_run_time(job: ActiveJob, details: RowDetails) -> str:
+    usual = details.usual.get(job.job_name)
     return duration(usual.median) if usual else NONE
 
 
-def _progress(job: ActiveJob, facts: RowDetails) -> SafeString:
-    text = progress_text(job, shows_payloads=facts.shows_payloads)
+def _progress(job: ActiveJob, details: RowDetails) -> SafeString:
+    text = progress_text(job, shows_payloads=details.shows_payloads)
     if not text:
         return SafeString(NONE)
     return format_html("{}<small>{}</small>", progress_bar(job), shorten(text))
 
 
-def _worker(job: ActiveJob, facts: RowDetails) -> SafeString:
-    note = _("unresponsive") if job.locked_by in facts.unresponsive else ""
-    name = NONE if facts.is_limited else job.locked_by or NONE
+def _worker(job: ActiveJob, details: RowDetails) -> SafeString:
+    note = _("unresponsive") if job.locked_by in details.unresponsive else ""
+    name = NONE if details.is_limited else job.locked_by or NONE
     return format_html("{}<small>{}</small>", name, note)
 
 
-def _pending_reason(job: ActiveJob, facts: RowDetails) -> str:
-    return facts.obstacles.get(job.pk, "")
+def _pending_reason(job: ActiveJob, details: RowDetails) -> str:
+    return details.obstacles.get(job.pk, "")
 
 
-def _gate(job: ActiveJob, facts: RowDetails) -> str:
-    return replace_hashed_ids(gate_label(job.held_by), facts.tenant_names)
+def _gate(job: ActiveJob, details: RowDetails) -> str:
+    return replace_hashed_ids(gate_label(job.held_by), details.tenant_names)
 
 
-def _starts_in(job: ActiveJob, facts: RowDetails) -> str:
-    start = facts.waits[job.pk].deadline if job.pk in facts.waits else job.scheduled_at
+def _starts_in(job: ActiveJob, details: RowDetails) -> str:
+    start = details.waits[job.pk].deadline if job.pk in details.waits else job.scheduled_at
     return distance(start) if start else "–"
 
 
-def _waiting_since(job: ActiveJob, facts: RowDetails) -> str:
-    return _ago(facts.waits[job.pk].started_at) if job.pk in facts.waits else NONE
+def _waiting_since(job: ActiveJob, details: RowDetails) -> str:
+    return _ago(details.waits[job.pk].started_at) if job.pk in details.waits else NONE
 
 
-def _delay_reason(job: ActiveJob, facts: RowDetails) -> str:
+def _delay_reason(job: ActiveJob, details: RowDetails) -> str:
     """Say why a job isn't due yet: its wait, its last attempt, or its scheduled time."""
-    if wait := facts.waits.get(job.pk):
+    if wait := details.waits.get(job.pk):
         return shorten(describe_wait(wait))
-    attempt = facts.attempts.get(job.pk)
+    attempt = details.attempts.get(job.pk)
     if attempt is None:
         return _("scheduled for later")
-    reason = attempt.error_message if facts.shows_payloads else None
+    reason = attempt.error_message if details.shows_payloads else None
     if attempt.outcome == "snoozed" and attempt.error_class:
         # The retry of a Celery task.
-        return shorten(error_text(attempt, shows_payloads=facts.shows_payloads))
+        return shorten(error_text(attempt, shows_payloads=details.shows_payloads))
     return ": ".join(filter(None, (str(attempt.get_outcome_display()), shorten(reason))))
 
 
-def _retried_step(job: ActiveJob, facts: RowDetails) -> str:
-    step = facts.step_retries.get(job.pk)
+def _retried_step(job: ActiveJob, details: RowDetails) -> str:
+    step = details.step_retries.get(job.pk)
     return shorten(step.name) if step else NONE
 
 
-def _finished(job: CompletedJob, facts: RowDetails) -> SafeString:
+def _finished(job: CompletedJob, details: RowDetails) -> SafeString:
     return _ago(job.completed_at)
 
 
@@ -256,29 +256,29 @@ def _ago(instant: datetime) -> SafeString:
     return format_html("{}{}{}", before, distance(instant), after)
 
 
-def _state_detail(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
+def _state_detail(job: ActiveJob | CompletedJob, details: RowDetails) -> str:
     """Return the text below a job's state: a duration, a reason or an error."""
     if isinstance(job, CompletedJob):
-        return _finished_detail(job, facts)
+        return _finished_detail(job, details)
     match job.status:
         case JobStatus.RUNNING:
-            return _("for %(time)s") % {"time": duration(running_for(job, facts.now))}
+            return _("for %(time)s") % {"time": duration(running_for(job, details.now))}
         case JobStatus.PENDING:
-            return _pending_reason(job, facts)
+            return _pending_reason(job, details)
         case JobStatus.BLOCKED:
-            return _("by %(gate)s") % {"gate": _gate(job, facts)}
-    if wait := facts.waits.get(job.pk):
+            return _("by %(gate)s") % {"gate": _gate(job, details)}
+    if wait := details.waits.get(job.pk):
         return describe_wait(wait)
-    is_retry = job.status == JobStatus.FAILED or job.pk in facts.step_retries
+    is_retry = job.status == JobStatus.FAILED or job.pk in details.step_retries
     text = _("retries in %(time)s") if is_retry else _("starts in %(time)s")
-    return text % {"time": duration(job.scheduled_at - facts.now)}
+    return text % {"time": duration(job.scheduled_at - details.now)}
 
 
-def _finished_detail(job: CompletedJob, facts: RowDetails) -> str:
+def _finished_detail(job: CompletedJob, details: RowDetails) -> str:
     if job.status == JobStatus.COMPLETED:
         text = _("completed without running") if id_of_completing_job(job) else _("took %(time)s")
         return text % {"time": format_run_time(job)}
-    return error_text(job, shows_payloads=facts.shows_payloads)
+    return error_text(job, shows_payloads=details.shows_payloads)
 
 
 def state_badge(
@@ -291,11 +291,13 @@ def state_badge(
     return format_html(html, color, STATE_DESCRIPTIONS[state], state.label)
 
 
-def _state(job: ActiveJob | CompletedJob, facts: RowDetails) -> SafeString:
+def _state(job: ActiveJob | CompletedJob, details: RowDetails) -> SafeString:
     badge = state_badge(
-        job.status, is_waiting=job.pk in facts.waits, is_retrying_step=job.pk in facts.step_retries
+        job.status,
+        is_waiting=job.pk in details.waits,
+        is_retrying_step=job.pk in details.step_retries,
     )
-    return format_html("{}<small>{}</small>", badge, shorten(_state_detail(job, facts)))
+    return format_html("{}<small>{}</small>", badge, shorten(_state_detail(job, details)))
 
 
 _STATE: Final = Column(gettext_lazy("State"), _state)
@@ -304,7 +306,7 @@ _ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _NUMBER_IF_WIDE)
 _STARTS_IN: Final = Column(gettext_lazy("Starts in"), _starts_in, _NUMBER)
 _DELAY_REASON: Final = Column(gettext_lazy("Reason"), _delay_reason)
 _ENQUEUED: Final = Column(
-    gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _NUMBER_IF_WIDE
+    gettext_lazy("Enqueued"), lambda job, details: _ago(job.created_at), _NUMBER_IF_WIDE
 )
 
 #: The columns of jobs that have failed, and are now in any unfinished state.
@@ -321,10 +323,10 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     ),
     JobStatus.PENDING: (
         Column(
-            gettext_lazy("Pending for"), lambda job, facts: distance(job.scheduled_at), _NUMBER
+            gettext_lazy("Pending for"), lambda job, details: distance(job.scheduled_at), _NUMBER
         ),
         Column(gettext_lazy("Waiting because"), _pending_reason),
-        Column(gettext_lazy("Priority"), lambda job, facts: job.priority, _NUMBER_IF_WIDE),
+        Column(gettext_lazy("Priority"), lambda job, details: job.priority, _NUMBER_IF_WIDE),
     ),
     JobStatus.SCHEDULED: (_STARTS_IN, _DELAY_REASON),
     JobStatus.RETRYABLE: (_STARTS_IN, _DELAY_REASON),
@@ -349,7 +351,7 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
         _ENQUEUED,
     ),
     JobStatus.COMPLETED: (
-        Column(gettext_lazy("Duration"), lambda job, facts: format_run_time(job), _NUMBER),
+        Column(gettext_lazy("Duration"), lambda job, details: format_run_time(job), _NUMBER),
         Column(gettext_lazy("Finished"), _finished, _NUMBER_IF_WIDE),
     ),
     JobStatus.DEAD: (_ERROR, _ATTEMPTS, Column(gettext_lazy("Died"), _finished, _NUMBER_IF_WIDE)),

@@ -129,6 +129,7 @@ def show_job(page: ExtraPagesAdmin, request: HttpRequest, object_id: str) -> Htt
         output = show_output(job) if shows_payloads and job.claims else None
         workflow = read_workflow(request, job)
     wait = workflow.wait
+    # Oldest first.
     attempts = newest[::-1]
     tenants = tenant_scope(request.user)
     is_running = job.status == JobStatus.RUNNING

@@ -43,7 +43,7 @@ class RowDetails:
     """What the columns need to know about the jobs on a page.
 
     Attributes:
-        now: When the facts were read.
+        now: When they were read.
         shows_payloads: The user may see payloads.
         is_limited: The user is limited to some tenants, so sees no workers or typical run times.
         attempts: The last unsuccessful attempt by job id, annotated with ``end_of_traceback``.
@@ -76,7 +76,7 @@ def read_row_details(
     is_limited: bool,
     with_last_failures: bool = False,
 ) -> RowDetails:
-    """Read the facts for a page of jobs, in a fixed number of queries.
+    """Read the details for a page of jobs, in a fixed number of queries.
 
     With ``with_last_failures``, read each job's last failure, whatever has happened to it since.
     """

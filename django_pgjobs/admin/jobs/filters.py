@@ -31,7 +31,7 @@ PERIODS: Final = {
 }
 
 
-#: The bulk action parameter for each column.
+#: The parameter of a bulk action's URL that filters by each column.
 _BULK_PARAMETERS: Final = {
     "job_name": "job",
     "queue_name": "queue",
@@ -92,7 +92,7 @@ class JobListFilter:
     """A filter on jobs in any state.
 
     Attributes:
-        columns: Exact values by column.
+        columns: Exact values by column, from the form's fields. The search has its own.
         search: The parsed search text.
         period: How recently a finished job must have finished, or None for any time.
         shows_payloads: The user may see payloads.
@@ -129,6 +129,7 @@ class JobListFilter:
         return values
 
     def _conditions(self, model: type[models.Model]) -> dict[str, Any]:
+        """Return the lookups from the form's fields, without those from the search text."""
         if self.period is None or model is not CompletedJob:
             return self.columns
         # This is the history's partition key.

@@ -355,16 +355,19 @@ def _title(form: JobFilterForm, state: State | None, page: Page | None) -> str:
 
 
 def job_rows(
-    request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: RowDetails | None
+    request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], details: RowDetails | None
 ) -> list[tuple[Any, ...]]:
-    """Return each job with its URL, its arguments and its cells."""
+    """Return each job with its URL, its arguments and its cells.
+
+    ``details`` is None if reading them timed out. The rows then have no cells.
+    """
     shows_payloads = may_see_payloads(request)
     return [
         (
             job,
             admin_url(request, job._meta.model_name, "change", job.pk),
             preview_arguments(job) if shows_payloads else "",
-            [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
+            [(column.css, column.cell(job, details)) for column in columns] if details else [],
         )
         for job in jobs
     ]
@@ -432,6 +435,7 @@ def bulk_buttons_for(
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
 
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
+    ``offers_all`` says whether to offer the button for all matching jobs too.
     """
     bulk_filter = job_filter.as_bulk_parameters()
     stored_status = str(LISTS_BY_STATE[state].status)

@@ -36,10 +36,17 @@ _RUNNING_SINCE: Final = RawSQL("SELECT last_value FROM jobs_running_epoch_low", 
 
 
 #: The indexed columns of the history, most selective first. Each index is ordered by id.
-_INDEXED: Final = ("batch_id", "fingerprint", "status", "tenant_id", "job_name", "queue_name")
+_INDEXED_HISTORY_COLUMNS: Final = (
+    "batch_id",
+    "fingerprint",
+    "status",
+    "tenant_id",
+    "job_name",
+    "queue_name",
+)
 
 #: Values that these partial indexes leave out.
-_NOT_INDEXED: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
+_UNINDEXED_VALUES: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
 
 
 class WorkflowState(models.TextChoices):
@@ -140,18 +147,18 @@ class JobList:
 
         Args:
             jobs: The jobs that the user may see.
-            exact: The filter's conditions on columns.
+            column_filters: The filter's conditions on columns.
             has_search_terms: The filter also has conditions that no index covers, such as text.
         """
         # A list of running jobs, or a lookup by ids, has few rows.
         if self.has_few_rows or ID_LOOKUP in column_filters:
             return None
         conditions = {**column_filters, **self._status_filter}
-        # Find the conditions that an index covers. Unfinished jobs of a batch have their own
-        # index.
+        # Find the conditions that an index covers.
         if self.model is CompletedJob:
             indexed = _best_history_condition(conditions)
         elif "batch_id" in column_filters:
+            # The unfinished jobs of a batch have their own index.
             return None
         else:
             indexed = {
@@ -168,8 +175,8 @@ class JobList:
 
 def _best_history_condition(conditions: Mapping[str, Any]) -> dict[str, Any]:
     """Return the most selective condition that an index of the history covers, if any."""
-    for name in _INDEXED:
-        if name in conditions and conditions[name] != _NOT_INDEXED.get(name):
+    for name in _INDEXED_HISTORY_COLUMNS:
+        if name in conditions and conditions[name] != _UNINDEXED_VALUES.get(name):
             return {name: conditions[name]}
     return {}
 

@@ -22,7 +22,7 @@ from .filters import JobListFilter
 from .lists import LISTS_BY_STATE, WHOLE_TABLE_LISTS, JobList, State
 
 #: The list doesn't read payloads of this many bytes or more.
-_LARGE: Final = 8_000
+_LARGE_PAYLOAD_BYTES: Final = 8_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class Page:
 
 def read_page(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: State | JobList | None,
+    state_or_list: State | JobList | None,
     job_filter: JobListFilter,
     *,
     position: str | None,
@@ -53,7 +53,7 @@ def read_page(
 
     Args:
         jobs: The jobs that the user may see, by model.
-        status: A list or its state, or None for all jobs in both tables.
+        state_or_list: A list or its state, or None for all jobs in both tables.
         job_filter: The filter.
         position: ``next`` of the previous page, or None for the first page.
         size: Jobs per page.
@@ -64,20 +64,22 @@ def read_page(
     jobs_by_id = []
     if by_id := job_filter.search.by_id:
         id_filter = replace(job_filter, search=by_id)
-        jobs_by_id = read_page(jobs, status, id_filter, position=None, size=size).jobs
+        jobs_by_id = read_page(jobs, state_or_list, id_filter, position=None, size=size).jobs
         jobs = {
             model: rows.exclude(pk__in=[job.pk for job in jobs_by_id])
             for model, rows in jobs.items()
         }
     # Choose the tables that the user may see and that can have matches, and scan each.
-    lists = {_table_name(job_list): job_list for job_list in _lists_to_read(status)}
     lists = {
-        name: job_list
-        for name, job_list in lists.items()
+        _table_name(job_list): job_list
+        for job_list in _lists_to_read(state_or_list)
         if job_list.model in jobs and job_filter.can_match_status(job_list.status)
     }
     tables = [(name, job_list.model, job_list.keyset) for name, job_list in lists.items()]
-    starts = (read_position(position, tables) if position else None) or {}
+    # By table, the key after which this page starts. An invalid position means the first page.
+    starts: dict[str, Key] = {}
+    if position:
+        starts = read_position(position, tables) or {}
     is_first_page = not starts
     results: dict[str, ScanResult] = {}
     for name, job_list in lists.items():
@@ -158,7 +160,7 @@ def _without_large_columns(
     without_data = Func(F("payload"), template="%(expressions)s - 'data'")
     without_content = Func(F("payload"), template="%(expressions)s - 'content'")
     small = Case(
-        When(payload_size__lt=_LARGE, then=F("payload")),
+        When(payload_size__lt=_LARGE_PAYLOAD_BYTES, then=F("payload")),
         When(job_name__in=EVENT_JOBS, then=without_data),
         When(job_name__in=EMAIL_JOBS, then=without_content),
     )

@@ -30,6 +30,7 @@ from ...parsing import ParseError, parse_datetime, parse_id
 from ...states import JobStatus
 from ...translation import gettext as _
 from ..common.base import BIGINT, is_storable
+from . import search_patterns as patterns
 from .search_terms import Argument, Error, ScheduleName, Tag, Term, Text, Time
 
 #: The lookup that selects jobs by a tuple of ids.
@@ -48,6 +49,7 @@ _PREFIX_COLUMNS: Final = {
     "group": "group_key",
     "gate": "held_by",
 }
+#: All prefixes, in the order in which the hint lists them.
 _PREFIXES: Final = (
     *("id", "job", "queue", "tenant", "batch", "key", "fingerprint", "tag"),
     *("error", "text", "status", "group", "gate", "schedule"),
@@ -69,7 +71,7 @@ _ALIASES: Final = {column: prefix for prefix, column in _PREFIX_COLUMNS.items()}
     "tags": "tag",
 }
 
-#: The prefixes that may also be followed by "=", as in a log line.
+#: With these names, ``queue=email`` may mean the column, as in a log line, or an argument.
 _LOG_PREFIXES: Final = frozenset({"id", "job", "queue", "tenant", "batch", "status"})
 
 #: More words than this are a sentence, which is searched for as a whole.
@@ -80,58 +82,6 @@ _MAX_TEXT_LENGTH: Final = 10_000
 
 #: Straightens curly quotes, and removes invisible characters that come with pasted text.
 _TYPOGRAPHY: Final = str.maketrans("“”„\u2018\u2019", '"""\'\'', "\u200b\u200e\u200f\u2060\ufeff")
-_NUMBER: Final = r"#?[0-9]{1,19}"
-#: A number with thousands separators, such as ``1,317``.
-_NUMBER_WITH_SEPARATORS: Final = r"#?[1-9][0-9]{0,2}(?:[,.'_ \xa0\u202f][0-9]{3})+"
-#: Nothing but numbers, perhaps in brackets or after a word: ``job #17``, ``[17, 18]``.
-_ID_LIST: Final = re.compile(
-    r"[\[(\"']?(?:(?:jobs?[ _]?(?:ids?)?|ids?|pk)\s?[:#]?\s?)?"
-    r"(#?[0-9][#0-9,;.'_\s]*)[\])\"':]?",
-    re.I,
-)
-#: A prefix and one value without the colon, such as ``queue email``.
-_WITHOUT_COLON: Final = re.compile(r"^(queue|tenant|batch|tag|status) (?=[^\s:=]\S*$)", re.I)
-#: The URL of a job, a batch or their lists in the admin.
-_ADMIN_URL: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
-#: The job's id in a line of a worker's log.
-_LOG_LINE: Final = re.compile(
-    r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
-)
-#: The task's id in a line of Celery's log, such as ``shop.tasks.mail[UUID]``.
-_CELERY_LOG_LINE: Final = re.compile(r"\b[\w.]+\[([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\]")
-#: An id within other text, such as ``job_id=17`` or ``#17``.
-_MENTION: Final = re.compile(
-    r"(?:\bjob[ _]?id|\bjob|\bid|\bpk)[\"']?\s?[=:]?\s?[\"'#]?([0-9]{1,19})\b"
-    r"|(?:#|Job: \S+ )([0-9]{1,19})\b",
-    re.I,
-)
-#: An exception's class and its colon. The group leaves out the module.
-_EXCEPTION: Final = re.compile(r"(?<!\S)(?:\w+\.)*([A-Z][A-Z0-9_]*[a-z]\w*): ")
-#: The English texts of problems and alerts.
-_DEAD_JOBS: Final = re.compile(r"\d\+? (\S+) jobs? (?:is|are) dead(?:: (\w+)(?:\.|$))?")
-_JOBS_OF_NAME: Final = re.compile(r"\d\+? (\w+\.\S+) jobs? (?:is|are|has|have|keeps?) ")
-_QUEUE: Final = re.compile(
-    r"(?:Queue|(?:Jobs in|workers for) queue) '([^\s']+)' (?:is paused,|has no|have been|are )"
-)
-#: A date in one of the common formats, optionally with a time and a zone.
-_TIME: Final = (
-    r"(?:\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}|\d\d?/\d\d?/\d{4}"
-    r"|[a-z]{3,9}\.? \d\d?, \d{4}|\d\d? [a-z]{3,9} \d{4}|today|yesterday)"
-    r"(?:(?:T|,? )\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]\.?m\b\.?)?"
-    r"(?:Z| UTC| ?[+-]\d\d(?::?\d\d)?)?(?:\[[\w/+-]+\])?)?"
-)
-#: One term: an optional name with ":" or "=", and then a value. The value is quoted, wrapped as in
-#: ``UUID('…')``, a list in brackets, a time, or a bare word.
-_TERM: Final = re.compile(
-    rf"""[\s,;{{}}]*
-    (?:(?P<quote>["']?)(?P<name>[^\W\d][\w.]*)(?P=quote)\s*(?P<sign>==?|:(?!//))(?P<space>\s*))?
-    (?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'(?!\w)
-      |(?:UUID|Decimal)\(['"](?P<wrapped>[^'"]*)['"]\)
-      |\[(?P<items>[^\[\]]+)\]
-      |(?P<time>(?-x:{_TIME}))(?![^\s,;}}])
-      |(?P<bare>\S*[^\s,;}}]))[,;}}]*""",
-    re.X | re.I,
-)
 
 
 class SearchError(Exception):
@@ -141,6 +91,8 @@ class SearchError(Exception):
 @dataclass(frozen=True, slots=True)
 class Search:
     """Parsed search text.
+
+    For example, ``queue:email order_id=7`` has the column ``queue_name`` and one term.
 
     A job must match ``columns``. It must also match either all of ``terms``, or ``phrase``.
 
@@ -183,10 +135,10 @@ class Search:
 
     def describe(self) -> list[str]:
         """Return how each part of the text was understood."""
-        columns = [
-            f"{_ALIASES[name]}:{', '.join(map(str, value)) if name == ID_LOOKUP else value}"
-            for name, value in self.columns.items()
-        ]
+        columns = []
+        for lookup, value in self.columns.items():
+            shown = ", ".join(map(str, value)) if lookup == ID_LOOKUP else value
+            columns.append(f"{_ALIASES[lookup]}:{shown}")
         return [*columns, *map(str, self.terms)]
 
 
@@ -202,18 +154,17 @@ def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
         raise SearchError(_("“%(text)s” is not a valid search.") % {"text": f"{text[:50]}…"})
     original_text = text
     text = text.translate(_TYPOGRAPHY).strip()
-    if ids := _read_ids(text):
-        return Search({ID_LOOKUP: ids})
-    if admin_url_match := _ADMIN_URL.search(text):
-        return _read_url(admin_url_match, text, tenants)
-    if logged_ids := _LOG_LINE.findall(text):
-        return Search({ID_LOOKUP: _parse_ids(logged_ids)})
-    if task := _CELERY_LOG_LINE.search(text):
-        return Search(terms=(Text(task[1]),), phrase=Text(text))
-    mentioned = _parse_ids([first or second for first, second in _MENTION.findall(text)])
+    if reference_search := _read_reference(text, tenants):
+        return reference_search
+    mentioned_ids = _find_mentioned_ids(text)
+    # An error is compared with the stored message, so it keeps its own quotes.
     if error := _read_error(original_text.strip()):
-        return Search(terms=(error,), by_id=Search({ID_LOOKUP: mentioned}) if mentioned else None)
-    return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned, tenants)
+        by_id = Search({ID_LOOKUP: mentioned_ids}) if mentioned_ids else None
+        return Search(terms=(error,), by_id=by_id)
+    if problem_search := _read_problem(text):
+        return problem_search
+    text = patterns.PREFIX_WITHOUT_COLON.sub(r"\1:", text)
+    return _read_terms(text, mentioned_ids, tenants)
 
 
 def prefixed(word: str, value: str) -> str:
@@ -230,11 +181,31 @@ def read_id(text: str) -> int:
     search = parse(text)
     ids: tuple[int, ...] = (search.by_id or search).columns.get(ID_LOOKUP, ())
     if len(ids) != 1:
-        raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
+        raise _invalid_id_error(text)
     return ids[0]
 
 
+def _read_reference(text: str, tenants: Collection[int] | None) -> Search | None:
+    """Return the search for a text that points to jobs: ids, an admin URL or a log line."""
+    if ids := _read_id_list(text):
+        return Search({ID_LOOKUP: ids})
+    if admin_url_match := patterns.ADMIN_URL.search(text):
+        return _read_url(admin_url_match, text, tenants)
+    if logged_ids := patterns.WORKER_LOG_LINE.findall(text):
+        return Search({ID_LOOKUP: _parse_ids(logged_ids)})
+    if celery_match := patterns.CELERY_LOG_LINE.search(text):
+        task_id = celery_match[1]
+        return Search(terms=(Text(task_id),), phrase=Text(text))
+    return None
+
+
+def _find_mentioned_ids(text: str) -> tuple[int, ...]:
+    """Return the ids that are written like ``job_id=17`` or ``#17`` anywhere in the text."""
+    return _parse_ids([first or second for first, second in patterns.MENTIONED_ID.findall(text)])
+
+
 def _parse_ids(texts: list[str]) -> tuple[int, ...]:
+    """Return the valid ids among the texts, without duplicates."""
     if len(texts) > _IDS_AT_MOST:
         raise SearchError(_("The search is too long. Use fewer ids or terms."))
     ids = []
@@ -245,40 +216,43 @@ def _parse_ids(texts: list[str]) -> tuple[int, ...]:
     return tuple(dict.fromkeys(ids))
 
 
-def _read_ids(text: str) -> tuple[int, ...]:
+def _read_id_list(text: str) -> tuple[int, ...]:
     """Return the ids if the text has nothing else, such as ``job #1,317`` or ``17, 18``."""
-    match = _ID_LIST.fullmatch(text)
+    match = patterns.ID_LIST.fullmatch(text)
     numbers = match[1].rstrip(",;. ") if match else ""
     parts = re.split(r"[,;\s]+", numbers)
-    listed = parts if all(re.fullmatch(_NUMBER, part) for part in parts) else []
-    if not re.fullmatch(_NUMBER_WITH_SEPARATORS, numbers):
-        return _parse_ids(listed)
-    # "101,102" and "17 123" can be one id or two, but nobody lists 1 and 317 as "1,317".
+    as_several_ids = parts if all(re.fullmatch(patterns.NUMBER, part) for part in parts) else []
+    if not re.fullmatch(patterns.NUMBER_WITH_SEPARATORS, numbers):
+        return _parse_ids(as_several_ids)
+    # The separators may be thousands separators. "101,102" and "17 123" can be one id or two, so
+    # search for both readings. But nobody lists 1 and 317 as "1,317".
     have_same_length = len({len(part.lstrip("#")) for part in parts}) == 1
     as_one_id = re.sub(r"\D", "", numbers)
     if " " in numbers or have_same_length:
-        return _parse_ids([as_one_id, *listed])
+        return _parse_ids([as_one_id, *as_several_ids])
     return _parse_ids([as_one_id])
 
 
-def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
+def _read_url(url_match: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
     """Return the search for the job, batch or list that an admin URL shows."""
-    model_name, object_id = page.groups()
+    model_name, object_id = url_match.groups()
     if object_id:
         column = "batch_id" if model_name == "jobbatch" else ID_LOOKUP
         return Search({column: _parse_value(column, object_id)})
     # The URL of a list: turn its filters and its search back into one search text.
-    url = text[page.start() :].split(maxsplit=1)[0]
+    url = text[url_match.start() :].split(maxsplit=1)[0]
     query = parse_qs(urlsplit(url).query)
     filters = [f'{name}:"{value}"' for name in _PREFIX_COLUMNS for value in query.get(name, ())]
     search_text = " ".join([*filters, *query.get("q", ())]).replace("\x00", "")
-    return _read_terms(search_text, mentioned=(), tenants=tenants)
+    return _read_terms(search_text, mentioned_ids=(), tenants=tenants)
 
 
 def _read_error(text: str) -> Error | None:
     """Return the error if the text is ``Class: message``, or a traceback that ends in one."""
-    _frames, is_traceback, end = text.rpartition('File "')
-    match = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
+    # In a traceback, the exception follows the last frame. Otherwise, it must start the text.
+    _earlier_frames, frame_start, end = text.rpartition('File "')
+    is_traceback = bool(frame_start)
+    match = patterns.EXCEPTION.search(end) if is_traceback else patterns.EXCEPTION.match(end)
     # "Queue: email" looks like an exception, but is a prefix with its value.
     if match is None or (not is_traceback and _canonical_prefix(match[1]) in _PREFIXES):
         return None
@@ -288,11 +262,14 @@ def _read_error(text: str) -> Error | None:
 
 def _read_problem(text: str) -> Search | None:
     """Return the search for the jobs that the text of a problem or an alert is about."""
-    if dead := _DEAD_JOBS.search(text):
+    if dead := patterns.DEAD_JOBS_PROBLEM.search(text):
         job_name, error_class = dead.groups()
         columns = {"job_name": job_name, "status": JobStatus.DEAD.value}
         return Search(columns, terms=(Error(error_class),) if error_class else ())
-    for column, pattern in (("job_name", _JOBS_OF_NAME), ("queue_name", _QUEUE)):
+    for column, pattern in (
+        ("job_name", patterns.JOB_NAME_PROBLEM),
+        ("queue_name", patterns.QUEUE_PROBLEM),
+    ):
         if match := pattern.search(text):
             return Search({column: match[1]})
     return None
@@ -304,17 +281,19 @@ def _canonical_prefix(name: str) -> str:
 
 @dataclass(slots=True)
 class _TermCollector:
-    """The parts of a search text that have been read so far."""
+    """Sorts the terms of a search text by kind, one at a time."""
 
+    #: The tenants that ``tenant:`` may find by their name. None means all.
     tenants: Collection[int] | None
+    #: The values of the prefixes that stand for a column, such as ``queue:email``.
     columns: dict[str, Any] = field(default_factory=dict)
-    #: The terms without a prefix: arguments, times and plain words.
-    terms: list[Term] = field(default_factory=list)
     #: The terms whose prefix stands for no column, such as ``tag:x``.
-    prefixed: list[Term] = field(default_factory=list)
-    #: Each of ``terms`` as it was typed.
-    typed_terms: list[str] = field(default_factory=list)
-    #: The plain words among ``terms``.
+    prefixed_terms: list[Term] = field(default_factory=list)
+    #: The terms without a prefix: arguments, times and plain words.
+    unprefixed_terms: list[Term] = field(default_factory=list)
+    #: The same terms, as they were typed.
+    unprefixed_texts: list[str] = field(default_factory=list)
+    #: Only the plain words among them.
     words: list[str] = field(default_factory=list)
     #: Whether a term needs the permission to view payloads.
     needs_payloads: bool = False
@@ -322,50 +301,44 @@ class _TermCollector:
     hint: str = ""
 
     def add(self, term: re.Match[str]) -> None:
-        """Add a match of ``_TERM``."""
-        kinds = ("double", "single", "wrapped", "items", "time", "bare")
-        value = next(term[kind] for kind in kinds if term[kind] is not None)
+        """Add a match of ``patterns.TERM``, whose comment explains the groups."""
+        value = next(term[group] for group in patterns.VALUE_GROUPS if term[group] is not None)
         name = term["name"] or ""
-        text = term[0].strip()
         prefix = _canonical_prefix(name)
-        # In a sentence, "the key: …" is no prefix. In JSON, "name": is an argument.
-        is_prose = term["quote"] or (term["space"] and len(self.words) > 1)
-        if term["sign"] == ":" and prefix in _PREFIXES and value.strip() and not is_prose:
+        looks_prefixed = term["sign"] == ":" and prefix in _PREFIXES and bool(value.strip())
+        # Neither `"name": 7` in JSON nor "could not find key: x" in a sentence has a prefix.
+        is_json_key = bool(term["quote"])
+        is_in_sentence = bool(term["space"]) and len(self.words) > 1
+        if looks_prefixed and not is_json_key and not is_in_sentence:
             self._add_prefixed(prefix, value)
             return
-        self.typed_terms.append(text)
+        self.unprefixed_texts.append(term[0].strip())
         if name:
             self._add_argument(term, value)
         elif term["time"] and not self.words:
-            self.terms.append(_read_time(value))
+            self.unprefixed_terms.append(_read_time(value))
         elif value.strip():
             self.words.append(value)
-            self.terms.append(Text(value))
+            self.unprefixed_terms.append(Text(value))
 
     def _add_prefixed(self, prefix: str, value: str) -> None:
         """Add a term such as ``queue:email`` as a column's value, or ``tag:x`` as a condition."""
         if prefix in {"tag", "key"}:
             self.needs_payloads = True
         if prefix in _PREFIX_COLUMNS:
-            parsed = _parse_value(_PREFIX_COLUMNS[prefix], value, self.tenants)
-            if self.columns.setdefault(_PREFIX_COLUMNS[prefix], parsed) != parsed:
+            column = _PREFIX_COLUMNS[prefix]
+            parsed = _parse_value(column, value, self.tenants)
+            if self.columns.setdefault(column, parsed) != parsed:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
-            self.prefixed.append(_PREFIX_TERMS[prefix](value))
+            self.prefixed_terms.append(_PREFIX_TERMS[prefix](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
         """Add a term such as ``order_id=7``. A name like ``queue`` may also mean that column."""
         name = term["name"]
-        column_prefix = _canonical_prefix(name)
-        column = None
-        if column_prefix in _LOG_PREFIXES:
-            with suppress(SearchError):
-                column = (
-                    _PREFIX_COLUMNS[column_prefix],
-                    _parse_value(_PREFIX_COLUMNS[column_prefix], value),
-                )
-        # The name may be a mistyped prefix. Say so if the search finds nothing.
+        column = _read_as_column(name, value)
         if term["sign"] == ":":
+            # The name may be a mistyped prefix. Say so if the search finds nothing.
             self.hint = _(
                 "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
             ) % {"text": term[0].strip(), "words": ", ".join(f"{prefix}:" for prefix in _PREFIXES)}
@@ -374,66 +347,82 @@ class _TermCollector:
         values = [value]
         if term["items"]:
             values = [element.strip(" \"'") for element in value.split(",")]
-        self.terms += [Argument(name, element, column) for element in values]
+        self.unprefixed_terms += [Argument(name, element, column) for element in values]
 
-
-def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] | None) -> Search:
-    """Split a text into terms, and return their search.
-
-    ``mentioned`` has the job ids that ``_MENTION`` has found in the text.
-    """
-    collected = _TermCollector(tenants)
-    position = 0
-    while term := _TERM.match(text, position):
-        collected.add(term)
-        position = term.end()
-    columns = collected.columns
-    terms = tuple(collected.terms)
-    words = collected.words
-    prefixed_terms = tuple(collected.prefixed)
-    unprefixed_text = Text(" ".join(collected.typed_terms))
-    search = Search(
-        columns,
-        prefixed_terms + terms,
-        needs_payloads=collected.needs_payloads,
-        hint=collected.hint,
-    )
-    has_unknown_prefix = bool(collected.hint)
-    has_word_among_terms = bool(words) and len(terms) > 1
-    if len(words) > _WORDS_AT_MOST:
-        # A sentence: search for it as a whole, instead of for each word.
+    def build_search(self, text: str) -> Search:
+        """Return the search for the collected terms. ``text`` is the text that had them."""
+        phrase = Text(" ".join(self.unprefixed_texts))
+        if len(self.words) > _WORDS_AT_MOST:
+            # A sentence: search for it as a whole, instead of for each word.
+            return Search(
+                self.columns,
+                terms=(*self.prefixed_terms, phrase),
+                needs_payloads="idempotency_key" in self.columns,
+            )
         search = Search(
-            columns,
-            (*prefixed_terms, unprefixed_text),
-            needs_payloads="idempotency_key" in columns,
+            self.columns,
+            terms=(*self.prefixed_terms, *self.unprefixed_terms),
+            needs_payloads=self.needs_payloads,
+            hint=self.hint,
         )
-    elif not prefixed_terms and (has_unknown_prefix or has_word_among_terms):
-        # The text may be separate terms or one pasted text, so accept either.
-        search = replace(search, phrase=unprefixed_text)
-    elif text and not (columns or search.terms):
-        # No term was recognized, so search for the text as it is.
-        search = Search(terms=(Text(text),))
+        has_unknown_prefix = bool(self.hint)
+        has_word_among_terms = bool(self.words) and len(self.unprefixed_terms) > 1
+        if not self.prefixed_terms and (has_unknown_prefix or has_word_among_terms):
+            # The text may be separate terms or one pasted text, so accept either.
+            return replace(search, phrase=phrase)
+        if text and not (search.columns or search.terms):
+            # No term was recognized, so search for the text as it is.
+            return Search(terms=(Text(text),))
+        return search
+
+
+def _read_as_column(name: str, value: str) -> tuple[str, Any] | None:
+    """Return the lookup and the value that ``name=value`` means if it comes from a log line."""
+    prefix = _canonical_prefix(name)
+    if prefix not in _LOG_PREFIXES:
+        return None
+    column = _PREFIX_COLUMNS[prefix]
+    try:
+        return column, _parse_value(column, value)
+    except SearchError:
+        return None
+
+
+def _read_terms(
+    text: str, mentioned_ids: tuple[int, ...], tenants: Collection[int] | None
+) -> Search:
+    """Split a text into terms, and return their search."""
+    collector = _TermCollector(tenants)
+    position = 0
+    while term := patterns.TERM.match(text, position):
+        collector.add(term)
+        position = term.end()
+    search = collector.build_search(text)
     if len(search.terms) > _TERMS_AT_MOST:
         raise SearchError(_("The search is too long. Use fewer ids or terms."))
-    return search if ID_LOOKUP in columns else _with_ids(search, words, mentioned)
+    if ID_LOOKUP in collector.columns:
+        return search
+    return _with_search_by_id(search, collector.words, mentioned_ids)
 
 
-def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> Search:
+def _with_search_by_id(search: Search, words: list[str], mentioned_ids: tuple[int, ...]) -> Search:
     """Add ``by_id``, the second search, in which the numbers in the text are job ids.
 
-    ``words`` are the text's plain words, and ``mentioned`` the ids written like ``job_id=17``.
+    ``words`` are the text's plain words, and ``mentioned_ids`` those written like ``job_id=17``.
     """
-    numbers = [word for word in words if re.fullmatch(_NUMBER, word)]
-    if mentioned and (words != numbers or search.hint):
-        # The text has a word that isn't a number, or an unknown prefix. So it is a message or log
-        # line about a job, and the rest of it need not match anything.
-        return replace(search, by_id=Search(search.columns | {ID_LOOKUP: mentioned}))
-    if not (ids := mentioned or _parse_ids(numbers)):
+    numbers = [word for word in words if re.fullmatch(patterns.NUMBER, word)]
+    has_other_words = words != numbers
+    has_unknown_prefix = bool(search.hint)
+    if mentioned_ids and (has_other_words or has_unknown_prefix):
+        # It is a message or log line about a job, and the rest of it need not match anything.
+        return replace(search, by_id=Search(search.columns | {ID_LOOKUP: mentioned_ids}))
+    ids = mentioned_ids or _parse_ids(numbers)
+    if not ids:
         return search
     # In the second search, the numbers are ids, and the other terms must still match.
-    as_text: list[Term] = [Text(number) for number in numbers]
-    rest = tuple(term for term in search.terms if term not in as_text)
-    return replace(search, by_id=Search(search.columns | {ID_LOOKUP: ids}, rest))
+    number_terms: list[Term] = [Text(number) for number in numbers]
+    other_terms = tuple(term for term in search.terms if term not in number_terms)
+    return replace(search, by_id=Search(search.columns | {ID_LOOKUP: ids}, other_terms))
 
 
 def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
@@ -446,14 +435,18 @@ def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -
     if column == "status":
         return read_status(text)
     if column == ID_LOOKUP:
-        if ids := _read_ids(text):
+        if ids := _read_id_list(text):
             return ids
-    elif column == "batch_id":
+        raise _invalid_id_error(text)
+    if column == "batch_id":
         if re.fullmatch(r"#?-?[0-9]{1,19}", text) and (number := int(text.lstrip("#"))) in BIGINT:
             return number
-    else:
-        return text
-    raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
+        raise _invalid_id_error(text)
+    return text
+
+
+def _invalid_id_error(text: str) -> SearchError:
+    return SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
 
 
 def read_status(text: str) -> str:
