@@ -105,7 +105,7 @@ _SUBJECT_PAGES: Final[Mapping[Subject, _SubjectPage]] = {
     Subject.AWAITED_MESSAGE: _SubjectPage(gettext_lazy("View job"), "activejob", "change"),
 }
 
-_REMEDY_BUTTONS: Final[Mapping[Action, _RemedyPage]] = {
+_REMEDY_PAGES: Final[Mapping[Action, _RemedyPage]] = {
     Action.CANCEL_JOB: _RemedyPage(
         gettext_lazy("Cancel job…"), (CANCEL_JOB,), "activejob", "act-cancel"
     ),
@@ -154,7 +154,7 @@ class Fix:
         pause: The URL of a further button, which pauses the problem's jobs.
         retry: The URL of a button that retries the jobs that have the error but aren't dead yet.
         about_label: The text of a button that opens ``about``.
-        is_alternative: Whether the first remedy has no button, and this one applies another.
+        is_alternative: Whether this button applies a later remedy, because the first has none.
         others: The buttons of further remedies.
     """
 
@@ -328,13 +328,13 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     """Return the button that applies a remedy, if it has one that the user may press."""
     if remedy.action is None:
         return None
-    label, permissions, model, page = _REMEDY_BUTTONS[remedy.action]
+    label, permissions, model, page = _REMEDY_PAGES[remedy.action]
     if not all(has_permission(request.user, permission) for permission in permissions):
         return None
     query = dict(remedy.arguments)
     # An ``id`` goes into the URL's path, and the other arguments into its query string.
-    row = [query.pop("id")] if "id" in query else []
-    url = optional_url(request, model, page, *row, **query)
+    path_args = [query.pop("id")] if "id" in query else []
+    url = optional_url(request, model, page, *path_args, **query)
     return Fix(str(label), url) if url else None
 
 
@@ -347,8 +347,8 @@ def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
         request.user, f"django_pgjobs.view_{model}"
     ):
         return None
-    row = problem.job_id if model in {"activejob", "completedjob"} else problem.name
-    args = [row] if page == "change" else []
+    row_id = problem.job_id if model in {"activejob", "completedjob"} else problem.name
+    path_args = [row_id] if page == "change" else []
     retrying = WorkflowState.STEP_RETRY if _is_retried_by_steps(problem) else JobStatus.FAILED
     query = {
         Subject.JOB: {"job": problem.name},
@@ -363,4 +363,4 @@ def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
             "q": f"fingerprint:{EXPIRED_FINGERPRINT}",
         },
     }.get(problem.subject, {})
-    return Fix(str(label), admin_url(request, model, page, *args, **query))
+    return Fix(str(label), admin_url(request, model, page, *path_args, **query))

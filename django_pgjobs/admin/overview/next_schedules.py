@@ -83,7 +83,7 @@ def _read_deleted_runs(schedules: list[CronSchedule]) -> dict[int, NextSchedule]
     }
 
 
-def name_tenants(request: HttpRequest, rows: list[NextSchedule]) -> dict[int, str]:
+def read_schedule_tenant_labels(request: HttpRequest, rows: list[NextSchedule]) -> dict[int, str]:
     """Return the names or keys of the schedules' tenants, by id."""
     keys = [StoredKey(row.schedule.tenant_id, vars(row.schedule)["stored_key"]) for row in rows]
     names = read_tenant_names(key.tenant_id for key in keys)

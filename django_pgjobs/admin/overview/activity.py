@@ -1,0 +1,74 @@
+"""The overview's totals, and its charts of the last hour, day or week.
+
+A ``Span`` is the time that the charts cover, divided into *periods*, each of which is one bar.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from django.http import HttpRequest
+
+from ...conf import get_connection
+from ...observability.status.health import (
+    HealthData,
+)
+from ...store.monitoring.statistics import read_periods
+from ..common.charts import Chart, chart_of_counts, chart_of_times
+from ..common.timeouts import cached_with_timeout
+from ..job_names.figures import HOUR, WEEK, Span, read_week
+from .totals import read_totals
+
+#: A chart with fewer bars is mostly empty.
+_BARS_AT_LEAST: Final = 5
+
+
+def read_activity(request: HttpRequest, span: Span, health: HealthData | None) -> dict[str, Any]:
+    """Return the totals and the charts. Charts with few bars stay folded until the user asks."""
+    since = span.read_start()
+    charts = (
+        _read_week_charts(request, since) if span is WEEK else _read_charts(request, span, since)
+    )
+    is_busy = any(chart.filled >= _BARS_AT_LEAST for chart in charts or ())
+    # The totals cover the day up to the end of the current minute, whatever the span. A longer
+    # span's last period can end hours from now, so counting back from there would lose hours.
+    hour_ago = since if span is HOUR else HOUR.read_start()
+    day_ago = HOUR.end_of(hour_ago) - timedelta(days=1)
+    return {
+        "totals": read_totals(request, health.queues, day_ago) if health else [],
+        "charts": charts,
+        "shows_charts": is_busy or "span" in request.GET,
+    }
+
+
+def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Chart] | None:
+    """Chart the queues' statistics. Return [] if nothing ran, and None after a timeout."""
+    cache_key = (since, span.period)
+    rows = cached_with_timeout(
+        request,
+        lambda: read_periods(get_connection(), since, span.period, span.periods),
+        cache_key,
+    )
+    if rows is None:
+        return None
+    has_activity = any(any(row) for row in rows)
+    if not has_activity:
+        return []
+    completed, failed, waits = zip(*rows, strict=True)
+    return [
+        chart_of_counts(since, span.period, completed, failed),
+        chart_of_times(since, span.period, waits),
+    ]
+
+
+def _read_week_charts(request: HttpRequest, since: datetime) -> list[Chart] | None:
+    """Chart the statistics of job names, because those of queues are kept for only a day."""
+    periods = cached_with_timeout(request, lambda: read_week(since), "week", since)
+    if periods is None:
+        return None
+    if not any(period.attempts for period in periods):
+        return []
+    completed = [period.completed for period in periods]
+    failed = [period.failed for period in periods]
+    return [chart_of_counts(since, WEEK.period, completed, failed)]
