@@ -80,7 +80,7 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
             page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())
     chosen = request.GET.get("period", "day")
-    period, _ignored = _PERIODS.get(chosen, _PERIODS["day"])
+    period, _title = _PERIODS.get(chosen, _PERIODS["day"])
     job = request.GET.get("job") or None
     return page.render(
         request,
@@ -90,6 +90,7 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
         parents=(),
         rows=_read_page(request, period, job),
         periods=[
+            # Its URL, its title, and whether it is the current one.
             (
                 admin_url(request, "jobattempt", "errors", period=name, job=job),
                 title,

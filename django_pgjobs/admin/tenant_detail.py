@@ -45,7 +45,8 @@ _SHOWN: Final = 10
 class Section:
     """The first jobs of the list at ``url``. ``found`` is None if the query timed out.
 
-    A section that no list matches has no ``url``, and continues at ``next_url``.
+    The section of retrying jobs has no equivalent in the job list, so its ``url`` is empty. It is
+    paged on the tenant's own page instead, through ``next_url``.
     """
 
     title: str
@@ -142,8 +143,8 @@ def _build_section(
     are_retrying = status == JobStatus.FAILED
     columns = RETRY_COLUMNS if are_retrying else COLUMNS[status]
     read = partial(read_row_details, jobs, shows_payloads=shows, is_limited=is_limited)
-    facts = with_timeout(lambda: read(with_last_failures=are_retrying)) if jobs else None
-    rows = job_rows(request, jobs, columns, facts and replace(facts, tenant_names=names))
+    details = with_timeout(lambda: read(with_last_failures=are_retrying)) if jobs else None
+    rows = job_rows(request, jobs, columns, details and replace(details, tenant_names=names))
     return Section(title, url, job_page, columns, rows, offers_retry(request, jobs))
 
 
@@ -164,11 +165,12 @@ def _read_limits(page: ExtraPagesAdmin, request: HttpRequest, tenant: int) -> di
     may_edit = (
         page.has_change_permission(request, row) if row else page.has_add_permission(request)
     )
+    edit_url = settings_url(request, tenant, has_settings=row is not None) if may_edit else ""
     quotas = visible_rows(page.admin_site, request, Quota)
     sees_limits = visible_rows(page.admin_site, request, Limit) is not None
     return {
         "config": row or TenantConfig(quota_weight=get_settings().default_quota_weight),
-        "settings_url": settings_url(request, tenant, row is not None) if may_edit else "",
+        "settings_url": edit_url,
         "quotas": () if quotas is None else quotas.filter(tenant_id=tenant),
         "limits": with_timeout(lambda: read_tenant_limits(request, tenant)) if sees_limits else (),
         "counted": COUNT_AT_MOST,

@@ -21,7 +21,7 @@ from .common.timeouts import cached_with_timeout
 
 
 @dataclass(frozen=True, slots=True)
-class TenantLine:
+class TenantSummary:
     """One row of the tenants table.
 
     Attributes:
@@ -48,13 +48,13 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     others = Pager(request, TENANTS_AT_MOST, "settings").read(
         page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
     )
-    lines = [_tenant_line(request, row) for row in rows or ()]
+    summaries = [_summarize_tenant(request, row) for row in rows or ()]
     tenant_ids = [*busy, *(row.pk for row in others)]
     # Each row's ``tenants`` is the total number of tenants that have jobs.
     has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
-        "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
+        "tenants": None if rows is None else Paged(summaries, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
         "others": others,
         "tenant_names": read_tenant_labels(tenant_ids, shows_payloads=may_see_payloads(request)),
@@ -76,9 +76,9 @@ def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRo
     )
 
 
-def _tenant_line(request: HttpRequest, row: TenantRow) -> TenantLine:
+def _summarize_tenant(request: HttpRequest, row: TenantRow) -> TenantSummary:
     is_late = time_since(row.oldest_at) > row.target
-    return TenantLine(
+    return TenantSummary(
         row,
         _explain_wait(row),
         is_late,

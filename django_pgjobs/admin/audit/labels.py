@@ -70,7 +70,7 @@ _LABELS: Final = {
 }
 
 #: The actions whose subject is a list of job ids or a filter, with their labels for one job.
-_FOR_ONE_JOB: Final = {
+_LABELS_FOR_ONE_JOB: Final = {
     "cancel jobs": gettext_lazy("cancelled job"),
     "change priority": gettext_lazy("changed the priority of job"),
     "erase jobs": gettext_lazy("erased personal data in job"),
@@ -99,9 +99,9 @@ def describe_entry(entry: AuditEntry) -> str:
         return label
     if entry.act.endswith(" breaker"):
         subject = gate_label(subject)
-    if entry.act.removeprefix("stop to ") in _FOR_ONE_JOB:
+    if entry.act.removeprefix("stop to ") in _LABELS_FOR_ONE_JOB:
         if subject.isdecimal():
-            label = str(_FOR_ONE_JOB.get(entry.act, label))
+            label = str(_LABELS_FOR_ONE_JOB.get(entry.act, label))
         if subject[0].isdecimal():
             # A list of ids. Without "#", an id reads like a count.
             subject = re.sub(r"\d+", r"#\g<0>", subject)

@@ -43,7 +43,7 @@ _CHOICES_FROM: Final = 1_000
 
 _PERIODS: Final = {name: PERIODS[name] for name in ("day", "week")}
 
-_PACE: Final = {
+_PACE_LABELS: Final = {
     "rate": gettext_lazy("Jobs per second"),
     "trial": gettext_lazy("Jobs to try first"),
     "tolerance": gettext_lazy("Tolerated failure rate"),
@@ -189,7 +189,6 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
     ids = entry.details.get("ids", [])
     tenant_names = _read_tenant_names(request, [entry])
-    is_under_way = action is not None and action.ended_at is None
     return page.render(
         request,
         "pgjobs/entry.html",
@@ -199,9 +198,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         shows_origins=_may_see_origins(request),
         progress=progress,
         pauses=pauses,
-        may_stop=action
-        and is_under_way
-        and has_permission(request.user, bulk.KINDS[action.act].permission),
+        may_stop=action and _may_stop(request, action),
         details=_flatten_details(entry),
         ids=ids,
         has_more_ids=len(ids) < (entry.jobs or 0),
@@ -213,6 +210,11 @@ def _read_tenant_names(request: HttpRequest, entries: list[AuditEntry]) -> dict[
     # With its action, because the subject of "change tenant" is a bare id.
     texts = (f"{entry.act} {entry.subject}" for entry in entries)
     return visible_tenant_labels(request, texts)
+
+
+def _may_stop(request: HttpRequest, action: BulkAct) -> bool:
+    is_under_way = action.ended_at is None
+    return is_under_way and has_permission(request.user, bulk.KINDS[action.act].permission)
 
 
 def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:
@@ -236,7 +238,7 @@ def _flatten_details(entry: AuditEntry) -> dict[str, Any]:
     flat: dict[str, Any] = {}
     for name, value in entry.details.items():
         if name == "pace":
-            flat |= {str(_PACE.get(part, part)): number for part, number in value.items()}
+            flat |= {str(_PACE_LABELS.get(part, part)): number for part, number in value.items()}
         elif name not in {"ids", "request"}:
             flat |= value if isinstance(value, dict) else {name: value}
     return flat

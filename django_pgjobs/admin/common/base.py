@@ -126,7 +126,7 @@ class GuardedAdmin(Admin):
         patterns = []
         for url in self.get_urls():
             # From the innermost wrapper to the outermost.
-            view = _with_origin(url.callback)
+            view = _with_audit_origin(url.callback)
             view = redirect_on_standby(view)
             view = run_on_requested_shard(self, view)
             view = reject_repeated_parameters(self, view)
@@ -161,6 +161,7 @@ class GuardedAdmin(Admin):
         return super().has_delete_permission(request, obj) and self._is_in_tenant_scope(request)
 
     def _is_in_tenant_scope(self, request: HttpRequest) -> bool:
+        """Return False if all tenants share this model, and the user is limited to some."""
         return is_in_tenant_scope(request.user, f"view_{self.opts.model_name}")
 
     def lookup_allowed(self, lookup: str, value: Any, request: HttpRequest | None = None) -> bool:
@@ -190,15 +191,15 @@ class GuardedAdmin(Admin):
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
         """Show Django's history page in our layout."""
-        framed = self._layout_context(request, "admin/object_history.html")
-        return super().history_view(request, object_id, framed | (extra_context or {}))
+        layout = self._layout_context(request, "admin/object_history.html")
+        return super().history_view(request, object_id, layout | (extra_context or {}))
 
     def delete_view(
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
         """Show Django's delete confirmation in our layout."""
-        framed = self._layout_context(request, "admin/delete_confirmation.html")
-        return super().delete_view(request, object_id, framed | (extra_context or {}))
+        layout = self._layout_context(request, "admin/delete_confirmation.html")
+        return super().delete_view(request, object_id, layout | (extra_context or {}))
 
     def _layout_context(self, request: HttpRequest, template: str) -> dict[str, Any]:
         """Return the context that wraps one of Django's admin templates in our layout."""
@@ -344,23 +345,23 @@ class ConfigAdmin(GuardedAdmin):
         """Save only the changed fields, since the maintenance process may have updated others."""
         if hasattr(obj, "tenant_id"):
             _require_own(request, obj.tenant_id)
-        fields = {"update_fields": self.written_fields(form)} if change else {}
+        save_options = {"update_fields": self.written_fields(form)} if change else {}
         # Leave out a schedule's payload: not everyone who can read the audit log may see payloads.
-        written = {
+        audited_values = {
             name: "…" if name == "payload" else str(form.cleaned_data[name])
             for name in form.changed_data
             if name != "reason"
         }
         alias = get_settings().database
         with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-            obj.save(using=get_settings().database, **fields)
+            obj.save(using=get_settings().database, **save_options)
             record(
                 request.user,
                 f"change {self.opts.verbose_name_raw}",
                 str(obj),
                 tenants=_audited_tenants(obj),
                 reason=form.cleaned_data.get("reason", ""),
-                details=written,
+                details=audited_values,
             )
         tenant = getattr(obj, "tenant_id", None)
         if tenant and (home := shard_of_tenant(tenant)) != alias:
@@ -378,7 +379,8 @@ class ConfigAdmin(GuardedAdmin):
     def values_for_all_shards(self, form: forms.ModelForm[Any]) -> dict[str, Any]:
         """Return the changed values, or all values if none changed.
 
-        So saving the form again updates a shard that was down the first time.
+        If a shard was down the first time, the user saves the form again without changing it.
+        That must still update the shard.
         """
         values = {name: value for name, value in form.cleaned_data.items() if name != "reason"}
         changed = {name: values[name] for name in values if name in form.changed_data}
@@ -401,7 +403,7 @@ def _require_own(request: HttpRequest, tenant: int | None) -> None:
         raise PermissionDenied(_("You don't have access to this tenant."))
 
 
-def _with_origin(view: View) -> View:
+def _with_audit_origin(view: View) -> View:
     """Wrap a view so that the audit log records the client's IP address."""
 
     @wraps(view)

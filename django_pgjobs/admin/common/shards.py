@@ -46,11 +46,12 @@ def shard_of_page(request: HttpRequest) -> str:
         return get_settings().database
     # The parameter is removed from request.GET, where lists would mistake it for a filter.
     alias = QueryDict(request.META.get("QUERY_STRING")).get(SHARD_PARAMETER)
-    # The overview is Django's own view, so we can't redirect it to a URL that names the shard.
+    # Otherwise use the referrer's shard, except on the overview. That is Django's own view, so we
+    # can't redirect it to a URL that names the shard.
     if alias is None and request.path != overview_url(request):
-        origin, _mark, query = request.headers.get("Referer", "").partition("?")
-        alias = QueryDict(query).get(SHARD_PARAMETER)
-        is_known = alias is not None or origin.endswith(overview_url(request))
+        referrer, _mark, referrer_query = request.headers.get("Referer", "").partition("?")
+        alias = QueryDict(referrer_query).get(SHARD_PARAMETER)
+        is_known = alias is not None or referrer.endswith(overview_url(request))
         if request.method == "POST" and not is_known:
             raise BadRequest(
                 "Cannot tell which shard this form is for. "

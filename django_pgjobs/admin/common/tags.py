@@ -49,6 +49,7 @@ register.filter("without_forbidden_links", without_forbidden_links)
 register.filter("why", translate_breaker_reason)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
+#: The key under which a template's render context keeps the overview.
 _OVERVIEW: Final = "pgjobs_overview"
 
 _FORMER_BLOCK_LABEL: Final = "Open…"

@@ -288,7 +288,10 @@ def _restrict(page: ExtraPagesAdmin, request: HttpRequest, wanted: JobFilter) ->
 
 
 def _url_of_blocked_jobs(request: HttpRequest, wanted: JobFilter) -> str | None:
-    """Return the URL of the blocked jobs, whose retries a filter for retrying jobs leaves out."""
+    """If the filter selects retrying jobs, return the URL of the matching blocked jobs.
+
+    A retry that a gate blocks has the status "blocked", so the action would miss it.
+    """
     if not isinstance(wanted, UnfinishedFilter) or wanted.status != JobStatus.FAILED:
         return None
     query: dict[str, Any] = {name: request.GET.get(name) for name in ("job", "queue", "tenant")}

@@ -27,7 +27,7 @@ _RECENT: Final = timedelta(minutes=15)
 
 
 def button_text(action: str, jobs: int) -> str:
-    """Return the label of the submit button, such as "Redrive 143 jobs"."""
+    """Return the label of the submit button, such as "Retry 143 jobs"."""
     labels = {
         "cancel": ngettext("Cancel %(count)s job", "Cancel %(count)s jobs", jobs),
         "redrive": ngettext("Retry %(count)s job", "Retry %(count)s jobs", jobs),

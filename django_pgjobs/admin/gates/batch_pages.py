@@ -6,7 +6,6 @@ Terms in this module:
 - A *callback* is a job that depends on the batch.
 - An *unneeded* job was cancelled without that counting as a failure, such as a fallback that had
   no reason to run.
-- The classes named ``*Line`` are rows of the pages' tables, not lines of blocked jobs.
 """
 
 from __future__ import annotations
@@ -113,7 +112,7 @@ class BatchSummary:
 
     @property
     def then(self) -> str:
-        """The callbacks and their conditions, as one string."""
+        """What runs after the batch, as one text: its callbacks and their conditions."""
         return "; ".join(text for _id, _status, text in self.callbacks)
 
     @property
@@ -181,6 +180,7 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     are_finished = "finished" in request.GET
     before_id = parse_url_id(request.GET.get("before", "")) or BIGINT.stop - 1
     read = _read_finished if are_finished else _read_unfinished
+    # After a timeout, both are None.
     batches, older = with_timeout(lambda: read(before_id)) or (None, None)
     return {
         "batches": batches and _with_tenants(request, batches),
@@ -197,28 +197,28 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
     batch = page.get_object(request, object_id)
     if batch is None:
         raise Http404
-    line, steps = with_timeout(lambda: _read_batch(batch)) or (None, None)
+    summary, steps = with_timeout(lambda: _read_batch(batch)) or (None, None)
     return page.render(
         request,
         "pgjobs/batch.html",
         title=str(batch),
-        line=line and _with_tenants(request, [line])[0],
+        line=summary and _with_tenants(request, [summary])[0],
         steps=steps,
         graph=draw_steps(steps) if steps else None,
         **_permissions(page, request),
     )
 
 
-def _with_tenants(request: HttpRequest, lines: Sequence[BatchSummary]) -> list[BatchSummary]:
-    tenants = [line.row.tenants[0] for line in lines if line.row.tenants]
+def _with_tenants(request: HttpRequest, summaries: Sequence[BatchSummary]) -> list[BatchSummary]:
+    tenants = [summary.row.tenants[0] for summary in summaries if summary.row.tenants]
     names = read_tenant_labels(tenants, shows_payloads=may_see_payloads(request))
 
-    def with_tenant(line: BatchSummary) -> BatchSummary:
-        if not line.row.tenants:
-            return line
-        return replace(line, tenant=format_tenant(line.row.tenants[0], names))
+    def with_tenant(summary: BatchSummary) -> BatchSummary:
+        if not summary.row.tenants:
+            return summary
+        return replace(summary, tenant=format_tenant(summary.row.tenants[0], names))
 
-    return [with_tenant(line) for line in lines]
+    return [with_tenant(summary) for summary in summaries]
 
 
 def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
@@ -246,26 +246,29 @@ def _read_finished(before_id: int) -> tuple[list[BatchSummary], int | None]:
 def _read_page(
     created_by_id: dict[int, datetime | None], size: int
 ) -> tuple[list[BatchSummary], int | None]:
-    """Return the first batches, and the id below which the next page starts, if there is one.
+    """Return a page of batches, and the id below which the next page starts, if there is one.
 
-    An entry whose time is None is no batch. It marks the id at which the scan stopped early.
+    ``created_by_id`` has the creation times of the newest batches, with one more than ``size`` if
+    another page follows. If the scan for unfinished batches stopped early, it also has the id
+    that the scan reached, with None as its time.
     """
     first_entries = list(created_by_id.items())[:size]
     page = {pk: created for pk, created in first_entries if created}
+    # What is left is the extra batch, or the id at which the scan stopped.
     remaining_ids = created_by_id.keys() - page.keys()
     next_before = max(remaining_ids) + 1 if remaining_ids else None
-    return _read_lines(page), next_before
+    return _read_summaries(page), next_before
 
 
-def _read_lines(created: dict[int, datetime]) -> list[BatchSummary]:
+def _read_summaries(created: dict[int, datetime]) -> list[BatchSummary]:
     connection = get_connection()
     return [BatchSummary(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
 
 
 def _read_batch(batch: JobBatch) -> tuple[BatchSummary | None, list[StepSummary]]:
-    lines = _read_lines({batch.pk: batch.created_at})
+    summaries = _read_summaries({batch.pk: batch.created_at})
     steps = list_steps(get_connection(), batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
-    return next(iter(lines), None), [StepSummary(row, batch.pk) for row in steps]
+    return next(iter(summaries), None), [StepSummary(row, batch.pk) for row in steps]
 
 
 def draw_steps(steps: Sequence[StepSummary]) -> Graph | None:
@@ -278,4 +281,7 @@ def draw_steps(steps: Sequence[StepSummary]) -> Graph | None:
 
 def _step_node(step: StepSummary) -> Node:
     name = step.row.job_name
-    return Node(name, step.row.waits_for, name.rpartition(".")[2], step.text, step.state)
+    short_name = name.rpartition(".")[2]
+    return Node(
+        key=name, parents=step.row.waits_for, name=short_name, text=step.text, state=step.state
+    )

@@ -66,15 +66,15 @@ CLOSE: Final[RowConfirmation[Breaker]] = RowConfirmation(
 
 def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> dict[str, Any]:
     """Return a breaker's state, and the recent errors of its jobs."""
-    lines = with_timeout(lambda: describe_breakers([breaker]))
-    names = lines[0].job_names if lines else breaker.job_names
+    summaries = with_timeout(lambda: describe_breakers([breaker]))
+    names = summaries[0].job_names if summaries else breaker.job_names
     sees_errors = has_permission(request.user, "django_pgjobs.view_jobattempt")
     tenant_names = visible_tenant_labels(request, [breaker.name])
     return {
         "title": _("Breaker %(name)s") % {"name": replace_hashed_ids(breaker.label, tenant_names)},
         "breaker": breaker,
         "tenant_names": tenant_names,
-        "line": lines[0] if lines else None,
+        "line": summaries[0] if summaries else None,
         "job_names": names,
         "sees_errors": sees_errors,
         "errors": _read_errors(request, names) if sees_errors else None,

@@ -4,8 +4,6 @@ A limit with ``per_tenant`` or ``by`` is counted separately for each *key*: a te
 some arguments, or both, joined by commas. Each key has its own gate, ``NAME/KEY``, and its own row
 in the table. Rows are selected by *ranges* of these names. A range is a pair of texts, like the
 bounds of ``range()``: it has the names from the first up to, but not including, the second.
-
-The classes named ``*Line`` are rows of the page's tables, not lines of blocked jobs.
 """
 
 from __future__ import annotations
@@ -60,7 +58,7 @@ _HIGHEST_CHARACTER: Final = "\U0010ffff"
 
 
 @dataclass(frozen=True, slots=True)
-class BreakerLine:
+class BreakerSummary:
     """A row of the breaker table.
 
     Attributes:
@@ -76,7 +74,7 @@ class BreakerLine:
 
 
 @dataclass(frozen=True, slots=True)
-class LimitLine:
+class LimitSummary:
     """A row of the limit table. ``used`` spells out its usage, such as "3 of 5 running"."""
 
     row: LimitRow
@@ -112,7 +110,7 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     groups = None if jobs is None else with_timeout(lambda: _read_groups(request, jobs, text))
     breakers = with_timeout(lambda: _read_breakers(request, text)) if may_see[Breaker] else None
-    tenants = find_hashed_ids(line.breaker.name for line in breakers or ())
+    tenants = find_hashed_ids(summary.breaker.name for summary in breakers or ())
     tenants.update(group.tenant for group in groups or ())
     names = _read_tenant_labels(request, [row.key for row in limits or ()], tenants)
     return {
@@ -151,12 +149,12 @@ def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     }
 
 
-def read_tenant_limits(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
+def read_tenant_limits(request: HttpRequest, tenant: int) -> Paged[LimitSummary]:
     """Return a tenant's usage of the limits that are declared with ``per_tenant``."""
     return _read_limits(request, _tenant_ranges(tenant))
 
 
-def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
+def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerSummary]:
     """Return the declared breakers and their keys that are not closed. Closed ones come last."""
     # A breaker can have a separate row for each key. Such a row names its parent in ``keyed_by``.
     is_closed = Q(state=Breaker.State.CLOSED)
@@ -172,14 +170,14 @@ def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     return breakers.with_rows(describe_breakers(breakers))
 
 
-def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
+def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerSummary]:
     """Return the table row of each breaker."""
     connection = get_connection()
     names = dict(Breaker.objects.filter(keyed_by=None).values_list("pk", "job_names"))
     blocked_counts = {row.name: row.jobs for row in count_held(connection, limit=COUNT_AT_MOST)}
     hours = {hour.name: hour for hour in list_outcomes(connection, [row.pk for row in breakers])}
     return [
-        BreakerLine(
+        BreakerSummary(
             breaker,
             job_names=names.get(breaker.keyed_by or breaker.pk, ()),
             held=blocked_counts.get(breaker.pk, 0),
@@ -253,7 +251,7 @@ def _starting_with(prefix: str) -> tuple[str, str]:
     return prefix, prefix + _HIGHEST_CHARACTER
 
 
-def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitLine]:
+def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitSummary]:
     rows = _read_rows(request, ranges)
     return _label_limits(rows, _read_tenant_labels(request, [row.key for row in rows]))
 
@@ -281,8 +279,8 @@ def is_in_use(name: str, key: str) -> bool:
     return any(row.inside or row.used or row.waiting for row in rows)
 
 
-def _label_limits(rows: Paged[LimitRow], names: dict[int, str]) -> Paged[LimitLine]:
-    return rows.with_rows(_limit_line(row, label_key(row.key, names)) for row in rows)
+def _label_limits(rows: Paged[LimitRow], names: dict[int, str]) -> Paged[LimitSummary]:
+    return rows.with_rows(_summarize_limit(row, label_key(row.key, names)) for row in rows)
 
 
 def _read_tenant_labels(
@@ -307,7 +305,7 @@ def label_key(key: str, names: dict[int, str]) -> str:
     return f"{label}, {arguments}" if arguments else label
 
 
-def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
+def _summarize_limit(row: LimitRow, key_label: str) -> LimitSummary:
     """Return a limit's table row. The text lists all its bounds; the bar shows the fullest."""
     period = duration(row.period)
     # The concurrency limit and the rate limit, each as its usage, its maximum and its text.
@@ -328,4 +326,4 @@ def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
         usages.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
     fullest = max((fraction for fraction, _text in usages), default=0.0)
     usage = ", ".join(text for _fraction, text in usages) or _("unlimited")
-    return LimitLine(row, fraction_used=fullest, used=usage, key_label=key_label)
+    return LimitSummary(row, fraction_used=fullest, used=usage, key_label=key_label)

@@ -1,8 +1,8 @@
-"""Find the keys of limits that a search means. Keys are stored as JSON, after their tenant.
+"""The search on the Limits tab: which keys of a limit match the text.
 
 A limit with ``per_tenant`` or ``by`` has a gate ``NAME/KEY`` for each key. A key's *parts* are its
-tenant and the value of each argument, joined by commas. Only a search for the first part can use
-an index.
+tenant and the value of each argument as JSON, joined by commas. Only a search for the first part
+can use an index.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
         if not any(other.name == limit.name and name in other.by for other in job.limits):
             continue
         try:
-            values |= _read_for(job, name, text)
+            values |= _read_keys_of_job(job, name, text)
         except ParseError as error:
             errors.append(error)
     if not values:
@@ -61,7 +61,7 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
     return values
 
 
-def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
+def _read_keys_of_job(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
     """Return each value that ``text`` could mean as one job's argument ``name``, by its key."""
     annotation = parameter_annotation(job.receiver_of(name), name)
     if _is_entered_as_json(annotation):
@@ -90,11 +90,14 @@ def _parse_json_value(text: str, annotation: Any) -> Any:
     """Parse ``text`` as JSON, and build a value of the annotated type from it."""
     data = read_json(text)
     try:
-        # The Limits tab shows a key with its type tags.
+        # The Limits tab shows a key with its type tags, such as {"$uuid": …}. Decode those, so
+        # that the key can be pasted from there.
         value = LenientBuilder(read_value).build(decode_stored(data), annotation)
     except Exception as error:
         # A class's own validators may raise anything.
         raise ParseError("%(cause)s", cause=message_without_input(error)) from None
-    if not isinstance(value, (*COLLECTIONS, dict, NoneType)) and not has_fields(type(value)):
+    is_scalar = not (isinstance(value, (*COLLECTIONS, dict, NoneType)) or has_fields(type(value)))
+    if is_scalar:
+        # The message names a list as the expected type, even if the annotation is an object.
         raise ParseError(gettext_noop("%(value)s is not a valid %(type)s."), text, type="list")
     return value

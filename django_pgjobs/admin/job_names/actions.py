@@ -171,10 +171,8 @@ class _Enqueue(Confirmation[ArgumentsForm]):
             options["tenant"] = mark_key_unknown(*user_tenants)
         note = describe_input(job, values, options.get("at"))
         past_warnings = list(warn_of_start(options.get("at")))
-        # Ask for confirmation of a past start time, because a warning after the job has run is too
-        # late. Once the page has asked, it posts that time as ``confirmed_at``; until then, "".
-        # Scripts don't post this field, so they aren't asked.
-        if past_warnings and request.POST.get("confirmed_at") not in {None, request.POST["at"]}:
+        # Ask before enqueueing with a past start: a warning after the job has run is too late.
+        if past_warnings and not _is_start_confirmed(request):
             form.add_error(
                 "at", " ".join([*past_warnings, _("Submit the form again to confirm."), note])
             )
@@ -192,6 +190,15 @@ class _Enqueue(Confirmation[ArgumentsForm]):
             text = _("No job was added, because this one has the same unique key.")
             page.message_user(request, text, messages.WARNING)
         return HttpResponseRedirect(admin_url(request, "activejob", "change", enqueued.id))
+
+
+def _is_start_confirmed(request: HttpRequest) -> bool:
+    """Return whether the user has already been asked about the start time that they posted.
+
+    The page posts ``confirmed_at``: at first "", and the time once it has asked about it. Scripts
+    don't post this field, so they aren't asked.
+    """
+    return request.POST.get("confirmed_at") in {None, request.POST["at"]}
 
 
 def _context(request: HttpRequest, name: str, *, button: str, **context: Any) -> dict[str, Any]:

@@ -58,10 +58,11 @@ _FAILING: Final = "failing"
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """What both pages read. Each part is None if its query timed out or isn't permitted.
+    """What both pages read. A part is None if its query timed out or isn't permitted.
 
     Attributes:
         activity: the figures of the finished jobs.
+        pauses: the pauses, by each job name that they cover.
         history: the finished jobs that the user may see.
         sees_all: whether the user may see every job, and therefore what all tenants share.
     """
@@ -97,14 +98,14 @@ def show_names(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """List the names of registered, unfinished and recently finished jobs."""
     if not page.has_view_permission(request):
         raise PermissionDenied
-    sources = _read_sources(page, request, None, DAY)
+    sources = _read_sources(page, request, name=None, span=DAY)
     text = search_text(request)
     order = request.GET.get("order", "")
     if order not in {_SLOWER, _FAILING} or not sources.sees_releases:
         order = ""
     # Sorting by change needs the changes of all names. Otherwise, only those of the names on the
     # page are read, further down.
-    changes = _read_release_changes(request, sources, None) if order else {}
+    changes = _read_release_changes(request, sources, names=None) if order else {}
     totals = sources.activity.figures if sources.activity else {}
     names = {
         *(definition.name for definition in registry),

@@ -30,6 +30,7 @@ def describe_cron(expression: str) -> str:
 
 
 def _describe_fields(fields: list[str]) -> str:
+    """Describe the fields of an expression. Like its helpers, return "" if that is too complex."""
     if len(fields) != 5:  # noqa: PLR2004 - an expression with seconds has more fields
         return ""
     minute, hour, *days = fields

@@ -286,6 +286,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             dates = dates | {"start_at": None}
             changed.append("cron_expression")
         changed += [name for name in _DATES if dates[name] != stored[name]]
+        # Without duplicates.
         self.changed_data[:] = dict.fromkeys(changed)
         values |= {name: value and to_model_datetime(value) for name, value in dates.items()}
 

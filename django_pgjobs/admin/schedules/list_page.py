@@ -71,7 +71,7 @@ class RunChart:
 
 
 @dataclass(frozen=True, slots=True)
-class ScheduleLine:
+class ScheduleSummary:
     """A row of the schedule list.
 
     Attributes:
@@ -100,7 +100,7 @@ def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict
         rows = rows.filter(_matching(rows, text))
     state = next((name for name in STATES if name == request.GET.get("state")), "")
 
-    def read_page() -> Paged[ScheduleLine]:
+    def read_page() -> Paged[ScheduleSummary]:
         return read_schedules(in_state(rows, state) if state else rows, Pager(request, SHOWN))
 
     return {"schedules": with_timeout(read_page), "text": text, "state": state, "states": STATES}
@@ -117,7 +117,7 @@ def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
     return Q(name__icontains=text) | Q(tenant_id__in=tenants)
 
 
-def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleLine]:
+def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleSummary]:
     """Return a page of schedules, each with its recent runs."""
     page = pager.read(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id"))
     last_runs = list_runs(
@@ -129,7 +129,7 @@ def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[S
         (entry.subject, tenant): entry for entry in entries for tenant in entry.tenants or ()
     }
     return page.with_rows(
-        _schedule_line(schedule, runs.get(schedule.pk, ()), pauses) for schedule in page
+        _summarize_schedule(schedule, runs.get(schedule.pk, ()), pauses) for schedule in page
     )
 
 
@@ -150,18 +150,21 @@ def _read_pause_entries(names: Sequence[str]) -> models.QuerySet[Any]:
     return entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
 
 
-def _schedule_line(
+def _summarize_schedule(
     schedule: CronSchedule, runs: Sequence[RunRow], pauses: Mapping[tuple[str, int], AuditEntry]
-) -> ScheduleLine:
+) -> ScheduleSummary:
     is_firing = is_active(schedule)
     due_at: datetime | None = schedule.next_run_at
-    return ScheduleLine(
+    is_late = False
+    further = ""
+    if is_firing and due_at is not None:
+        is_late = due_at < timezone.now() - LATE_AFTER
+        further = _format_further_times(schedule, due_at)
+    return ScheduleSummary(
         schedule,
-        describe_cron(schedule.cron_expression),
-        is_late=is_firing and due_at is not None and due_at < timezone.now() - LATE_AFTER,
-        further=_format_further_times(schedule, due_at)
-        if is_firing and due_at is not None
-        else "",
+        when=describe_cron(schedule.cron_expression),
+        is_late=is_late,
+        further=further,
         last=Run(runs[0], _run_label(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),

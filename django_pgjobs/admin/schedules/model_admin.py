@@ -289,9 +289,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         request: HttpRequest,
         queryset: models.QuerySet[Any],
         operation: Callable[[User, int], object],
-        entry: str,
+        log_message: str,
     ) -> int:
-        """Apply an operation, log ``entry`` for each affected schedule, and return their count."""
+        """Apply an operation to each schedule. Log and count those that it has affected."""
         count = 0
         # Lock the rows in the same order as migrate does.
         for schedule in queryset.order_by("pk"):
@@ -303,7 +303,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
                 self.message_user(request, str(error), messages.WARNING)
                 continue
             if is_done:
-                self.log_change(request, schedule, entry)
+                self.log_change(request, schedule, log_message)
                 count += 1
         return count
 

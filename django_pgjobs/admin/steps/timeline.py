@@ -86,6 +86,7 @@ class TimelineRow:
 def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[TimelineRow]:
     """Return a job's steps in order, then a page of its unread messages."""
     shows = may_see_payloads(request)
+    # A step's value is its error or else its result. It is read only if it isn't too large.
     steps = steps_with_state(job).defer("result", "error").alias(value=Coalesce("error", "result"))
     limit = Case(When(error=None, then=_BYTES_READ), default=_ERROR_BYTES_READ)
     stored = _select_value("value", shows=shows, limit=limit)
@@ -176,7 +177,7 @@ def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "mess
     owner = Owner(job.pk, job.tenant_id)
     try:
         value = owner.decrypt(name, stored)
-        # Such a wait stores the outcome of each awaited job, whose result is encrypted separately.
+        # A wait for jobs stores the outcome of each, whose result is encrypted separately.
         if kind in {"job", "batch"} and value:
             value = [
                 [pk, *facts, RESULT.decrypt(pk, result), reason]
