@@ -1,4 +1,8 @@
-"""The system check of scheduled management commands."""
+"""The system checks of scheduled management commands.
+
+The handler of such a job has the attributes ``pgjobs_command``, ``pgjobs_command_line`` and
+``pgjobs_command_arguments``. Any other job lacks them, and passes these checks.
+"""
 
 from __future__ import annotations
 
@@ -31,31 +35,11 @@ def check_commands(**kwargs: Any) -> list[CheckMessage]:
     The command isn't imported, because that could have side effects.
     """
     errors: list[CheckMessage] = []
+    # Iterating over the registry imports the tasks modules, and peeking doesn't.
     definitions = registry if has_cron_in_tasks_modules() else registry.peek_definitions()
     for definition in definitions:
-        command = getattr(definition.function, "pgjobs_command", None)
-        if isinstance(command, str) and command not in get_commands():
-            close = nearest(command, list(get_commands()))
-            errors.append(
-                Error(
-                    f"There is no management command {command!r}.",
-                    hint=f"Did you mean {close!r}?"
-                    if close
-                    else "Pass what follows manage.py, and add its app to INSTALLED_APPS.",
-                    obj=f"Job {definition.name!r}",
-                    id="pgjobs.E030",
-                )
-            )
-        line = getattr(definition.function, "pgjobs_command_line", None)
-        if isinstance(line, str) and (match := _SHELL_SYNTAX.search(_QUOTED.sub(" ", line))):
-            errors.append(
-                Warning(
-                    f"There is no shell, so the command gets {match[0]!r} as plain text.",
-                    hint="Do that part in Python. If you mean the text, put it in single quotes.",
-                    obj=f"Job {definition.name!r}",
-                    id="pgjobs.W032",
-                )
-            )
+        errors += _check_command_exists(definition)
+        errors += _check_shell_syntax(definition)
         errors += _check_settings_option(definition)
     return errors
 
@@ -72,6 +56,41 @@ def check_command_options(**kwargs: Any) -> list[CheckMessage]:
         )
         for definition in registry
         for option in _find_unknown_options(definition)
+    ]
+
+
+def _check_command_exists(definition: JobDefinition) -> list[CheckMessage]:
+    command = getattr(definition.function, "pgjobs_command", None)
+    if not isinstance(command, str) or command in get_commands():
+        return []
+    if close := nearest(command, list(get_commands())):
+        hint = f"Did you mean {close!r}?"
+    else:
+        hint = "Pass what follows manage.py, and add its app to INSTALLED_APPS."
+    return [
+        Error(
+            f"There is no management command {command!r}.",
+            hint=hint,
+            obj=f"Job {definition.name!r}",
+            id="pgjobs.E030",
+        )
+    ]
+
+
+def _check_shell_syntax(definition: JobDefinition) -> list[CheckMessage]:
+    line = getattr(definition.function, "pgjobs_command_line", None)
+    if not isinstance(line, str):
+        return []
+    match = _SHELL_SYNTAX.search(_QUOTED.sub(" ", line))
+    if match is None:
+        return []
+    return [
+        Warning(
+            f"There is no shell, so the command gets {match[0]!r} as plain text.",
+            hint="Do that part in Python. If you mean the text, put it in single quotes.",
+            obj=f"Job {definition.name!r}",
+            id="pgjobs.W032",
+        )
     ]
 
 

@@ -36,6 +36,9 @@ def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
+    # Iterating over the registry imports the tasks modules, and peeking doesn't. Every command
+    # runs this check, so import them only if they use ``unique_for``.
+    jobs = registry if has_unique_for_in_tasks_modules() else registry.peek_definitions()
     return [
         Warning(
             f"{setting} is shorter than the job's unique_for. A deleted job no longer holds its "
@@ -44,7 +47,7 @@ def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
             obj=f"Job {job.name!r}",
             id="pgjobs.W021",
         )
-        for job in (registry if has_unique_for_in_tasks_modules() else registry.peek_definitions())
+        for job in jobs
         if job.unique_for
         for setting, retention in _list_retentions(job, settings).items()
         if retention is not None and retention < job.unique_for
@@ -90,14 +93,18 @@ def _list_problems(*, with_task_imports: bool) -> list[CheckMessage]:
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
+    entries = (
+        entry
+        for entry in _list_entries(settings)
+        if _needs_task_imports(entry, settings) == with_task_imports
+    )
     return [
         Warning(
             f"PGJOBS[{entry.setting!r}] lists {entry.name!r}, {problem}.",
             hint=hint,
             id="pgjobs.W022",
         )
-        for entry in _list_entries(settings)
-        if _needs_task_imports(entry, settings) == with_task_imports
+        for entry in entries
         for problem, hint in _find_mistakes(entry, settings)
     ]
 
