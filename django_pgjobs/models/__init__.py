@@ -1,8 +1,8 @@
 """Models for all tables. Use them to read jobs and to edit configuration.
 
 Only the statements in ``store/`` write to the job tables, and named constraints in the migrations
-protect them. No model overrides ``save``. ``tests/schema/test_mirror.py`` compares each field with
-the PostgreSQL catalog.
+protect them. Only ``MaintainedModel`` overrides ``save``. ``tests/schema/test_mirror.py`` compares
+each field with the PostgreSQL catalog.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ class AuditEntry(models.Model):
     tenants = IdListField(_("tenants"), null=True)
     reason = models.TextField(_("reason"), default="", blank=True)
     details = models.JSONField(_("details"), default=dict, blank=True)
+    # For one batch of a bulk action, the id of the entry that requested the action.
     part_of = models.BigIntegerField(_("part of"), null=True)
 
     objects = JobDatabaseManager()
@@ -51,10 +52,12 @@ class BulkAct(models.Model):
     trial = models.IntegerField(_("trial size"), default=0)
     tolerance = models.FloatField(_("tolerance"), null=True)
     total = models.IntegerField(_("total"))
+    # Jobs above ``until_id`` came later and are left alone. Those up to ``after_id`` are done.
     until_id = models.BigIntegerField(_("until id"))
     after_id = models.BigIntegerField(_("after id"), default=0)
     done = models.IntegerField(_("done"), default=0)
     skipped = models.IntegerField(_("skipped"), default=0)
+    # The jobs that it has redriven most recently. Their outcomes decide whether it continues.
     watched = IdListField(_("watched"), default=list)
     stepped_at = models.DateTimeField(_("last batch at"), db_default=Now())
     ended_at = models.DateTimeField(_("finished at"), null=True)

@@ -57,6 +57,7 @@ class Breaker(models.Model):
         HALF_OPEN = "half_open", _("half-open")
 
     name = models.TextField(_("name"), primary_key=True)
+    # In the row for one key of a breaker, the name of the declared breaker.
     keyed_by = models.TextField(_("parent breaker"), null=True)
     job_names = TextListField(_("jobs"))
     state = models.TextField(_("state"), choices=State.choices, default=State.CLOSED)
@@ -74,6 +75,7 @@ class Breaker(models.Model):
     period = IntervalField(_("period"))
     cooldown = IntervalField(_("cooldown"))
     probes = models.IntegerField(_("probes"))
+    # The jobs that have failed since the last success or change of state, and when that began.
     streak = IdListField(null=True, editable=False)
     failing_since = models.DateTimeField(null=True, editable=False)
     failed_probes = models.IntegerField(null=True, editable=False)
@@ -101,9 +103,13 @@ class JobBatch(models.Model):
     id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
     name = models.TextField(_("name"), default="", blank=True)
     created_at = models.DateTimeField(_("created at"), db_default=Now())
+    # The ids of jobs that count as members because they held the unique key of an added job.
     outsiders = models.JSONField(default=list, editable=False)
+    # The number of members that were deleted without having succeeded.
     purged = models.IntegerField(default=0, editable=False)
+    # A job that waited for the batch has been unblocked, so it accepts no more members.
     is_closed = models.BooleanField(default=False, editable=False)
+    # No member finished long before ``created_at``, so lookups can skip earlier partitions.
     is_chronological = models.BooleanField(null=True, editable=False)
     cancelled_at = models.DateTimeField(null=True, editable=False)
     cancelled_tenants = IdListField(null=True, editable=False)

@@ -1,4 +1,7 @@
-"""Models of jobs, unfinished and finished, and of their attempts."""
+"""Models of jobs, unfinished and finished, and of their attempts.
+
+``schema/tables/jobs.sql`` explains the columns in full.
+"""
 
 from __future__ import annotations
 
@@ -141,6 +144,7 @@ class ActiveJob(BaseJob):
 
     priority_worth = models.BigIntegerField(
         _("priority step"),
+        # Two thousand years, so that waiting never outweighs a higher priority.
         default=2**46,
         help_text=_("The wait time, in milliseconds, that equals one priority level."),
     )
@@ -159,15 +163,19 @@ class ActiveJob(BaseJob):
     )
     cancel_requested = models.BooleanField(_("cancel requested"), default=False)
     cancel_reason = models.TextField(_("cancel reason"), null=True)
+    # The end_reason and cause_id that the history gets when the cancellation takes effect.
     cancel_end_reason = models.TextField(editable=False, null=True)
     cancel_cause_id = models.BigIntegerField(editable=False, null=True)
     progress = models.JSONField(_("progress"), null=True)
+    # When the count in ``progress`` last changed.
     advanced_at = models.DateTimeField(editable=False, null=True)
+    # The count from which the attempt's speed is measured, and when it was stored.
     baseline = models.FloatField(editable=False, null=True)
     baseline_at = models.DateTimeField(editable=False, null=True)
     is_probe = models.BooleanField(_("is a probe"), default=False)
     held_by = models.TextField(_("blocked by"), null=True, db_collation="C")
     held_cost = models.IntegerField(_("permits needed"), null=True)
+    # Until this time, the worker keeps the handler's stack and log up to date in ``inspection``.
     inspect_until = models.DateTimeField(editable=False, null=True)
     inspection = models.JSONField(editable=False, null=True)
 
@@ -200,8 +208,10 @@ class CompletedJob(BaseJob):
     fingerprint = models.TextField(_("fingerprint"), null=True)
     result = models.JSONField(_("result"), null=True)
     log = models.TextField(_("log"), null=True)
+    # Why it ended as it did (an ``EndReason``), and the job or batch that caused that.
     end_reason = models.TextField(editable=False, null=True)
     cause_id = models.BigIntegerField(editable=False, null=True)
+    # The gate that blocked the job when it expired.
     cause_gate = models.TextField(editable=False, null=True)
 
     objects = JobManager()
@@ -320,6 +330,7 @@ def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAt
     """Return the jobs' rows in ``job_attempts``.
 
     Only the partitions of the jobs' lifetimes are read, unless some attempts are missing there.
+    The times come from the server's clock, which may have been set back in between.
     """
     anywhere = JobAttempt.objects.filter(job_id__in=[job.id for job in jobs])
     in_lifetime = anywhere.filter(finished_at__gte=min(job.created_at for job in jobs))
@@ -328,9 +339,12 @@ def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAt
     if are_all_finished:
         in_lifetime = in_lifetime.filter(finished_at__lte=max(ends))
     counts = [_count_recorded(job) for job in jobs]
-    # Fewer rows than the jobs have had claims means that some are outside those bounds.
-    has_gaps = any(counts) and in_lifetime.filter(claim__lte=max(counts)).count() < sum(counts)
-    return anywhere if has_gaps else in_lifetime
+    expected = sum(counts)
+    if not expected:
+        return in_lifetime
+    # Ignore later claims. They ended after the jobs were read, and could hide a missing row.
+    found = in_lifetime.filter(claim__lte=max(counts)).count()
+    return anywhere if found < expected else in_lifetime
 
 
 def _count_recorded(job: ActiveJob | CompletedJob) -> int:
