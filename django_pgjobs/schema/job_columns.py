@@ -43,6 +43,7 @@ class CopyPath(Flag):
     INHERITED = auto()
 
 
+# Short names for the table below. Iterating over a Flag yields its members in order.
 DECLARED, ENQUEUED, LINKED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLONED, INHERITED = (
     CopyPath
 )

@@ -121,10 +121,10 @@ DATA_LOCATIONS: Final = (
 
 
 def locations_by_kind(*kinds: TableRelation) -> list[DataLocation]:
-    """Return the places whose tables relate to jobs in one of these ways."""
-    return [place for place in DATA_LOCATIONS if place.kind in kinds]
+    """Return the locations whose tables relate to jobs in one of these ways."""
+    return [location for location in DATA_LOCATIONS if location.kind in kinds]
 
 
 def location_for_table(table: str) -> DataLocation:
-    """Return a table's place."""
-    return next(place for place in DATA_LOCATIONS if place.table == table)
+    """Return a table's location."""
+    return next(location for location in DATA_LOCATIONS if location.table == table)

@@ -22,6 +22,7 @@ from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, pr
 
 register = template.Library()
 
+#: htmx, Turbo and jQuery send one of these when a script makes the request.
 _SCRIPT_HEADERS: Final = ("HX-Request", "Turbo-Frame", "X-Turbo-Request-Id", "X-Requested-With")
 
 
