@@ -83,6 +83,11 @@ class LimitSummary:
     key_label: str
 
     @property
+    def part(self) -> float:
+        """``fraction_used``, under the name that a site's copy of the template may read."""
+        return self.fraction_used
+
+    @property
     def is_paused(self) -> bool:
         """Whether it lets no job start."""
         return 0 in {self.row.at_a_time, self.row.per_period}

@@ -103,6 +103,11 @@ class JobAction(Confirmation[BaseJob]):
         return next(name for name, find in JOB_ACTIONS.items() if find().label is self.label)
 
     @property
+    def is_asking(self) -> bool:
+        """``needs_confirmation``, under the name that a site's copy of ``job.html`` may read."""
+        return self.needs_confirmation
+
+    @property
     def is_redrive(self) -> bool:
         """Whether it is a redrive, either plain or from a step."""
         return self.permission == operations.REDRIVE_JOB

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
+from operator import attrgetter
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -96,6 +97,11 @@ class QueueRow:
     def dead(self) -> int:
         """The number of jobs that died in the last hour."""
         return sum(self.hour.dead) if self.hour else 0
+
+    # The names that a site's copies of the templates may read.
+    came = enqueued_per_minute
+    retried = property(attrgetter("retrying_url"))
+    switch = property(attrgetter("pause_or_resume_url"))
 
 
 def queue_rows(
