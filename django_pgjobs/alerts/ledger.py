@@ -1,10 +1,13 @@
 """Decide when a problem deserves an alert, and when it is over. Nothing here does any I/O.
 
-An *interval* is the time between two health checks. An *incident* is the record of one problem,
-from the check that first sees it until its recovery. A problem's *key* is the string that
-identifies it, and its *size* is how many jobs it counts. A *symptom*, or consequence, is a problem
-that another one causes. The ``lost`` counts here are of jobs that are dead, have expired, or were
-cancelled because their parent failed. They have nothing to do with lost attempts.
+The watcher (watcher.py) passes the problems of each health check to ``Ledger.note``, which returns
+the alerts to send. The dataclasses here are stored as JSON, so their fields can't be renamed.
+
+An *interval* is the time between two checks. An *incident* is the record of one problem, from the
+check that first sees it until its recovery. A problem's *key* is the string that identifies it,
+and its *size* is how many jobs it counts. A *symptom* is a problem that another one causes, and is
+among that one's ``consequences``. A *lost* job is dead, has expired, or was cancelled because its
+parent failed. That has nothing to do with a lost attempt.
 
 - A problem gets an alert once it has lasted 3 intervals. If it ends sooner, it is forgotten.
 - It has *recovered* once it has been gone for 6 intervals, and a recovery notice is sent.
@@ -19,9 +22,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any, Final, Self
+from typing import Final, Self
 from uuid import uuid4
 
 from ..observability.database.findings import format_number
@@ -30,6 +33,7 @@ from ..observability.status.problems import Kind, Problem, Subject
 from ..translation import gettext as _
 from .alert import Alert
 from .incident_keys import group_by_incident, hash_key, incident_key
+from .stored_json import read_record, read_time
 
 #: The times listed above, in intervals. The first is longer than a deploy or a switchover.
 BEGIN_AFTER: Final = 3
@@ -137,19 +141,11 @@ class Ledger:
         alertable = {key: group[0] for key, group in group_by_incident(problems).items()}
         still_wrong = {*alertable, *map(hash_key, ongoing)}
         for incident in self.incidents.values():
-            # A problem that continues an alerted incident keeps it open, and starts no new one.
+            # A sequel of an alerted incident keeps that incident open, and starts no new one.
             if incident.alert and (sequels := still_wrong.intersection(incident.sequels)):
                 incident.seen_at = now
                 alertable = {key: alertable[key] for key in alertable if key not in sequels}
-        # Forget old recoveries, and the problems that ended before their alert.
-        self.recovered = {
-            key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
-        }
-        self.incidents = {
-            key: incident
-            for key, incident in self.incidents.items()
-            if incident.alert or key in alertable
-        }
+        self._forget_ended(alertable, now, interval)
         for key, problem in alertable.items():
             self._open_or_update(key, problem, now, interval)
         # Incidents stay open while their problem persists, even if it is now muted or a symptom.
@@ -160,8 +156,9 @@ class Ledger:
         for key, problem in alertable.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
-                alerts.append(_build_alert(problem, incident, database, alert_id or uuid4().hex))
-                incident.alert = replace(alerts[-1], detail="")
+                alert = _build_alert(problem, incident, database, alert_id or uuid4().hex)
+                incident.alert = replace(alert, detail="")
+                alerts.append(alert)
         return alerts + self._escalate(problems, now, interval)
 
     def resume(self, now: datetime, interval: timedelta) -> None:
@@ -169,6 +166,17 @@ class Ledger:
         for key, incident in list(self.incidents.items()):
             if not incident.alert and now - incident.seen_at > BEGIN_AFTER * interval:
                 del self.incidents[key]
+
+    def _forget_ended(self, current: Collection[str], now: datetime, interval: timedelta) -> None:
+        """Forget old recoveries, and the problems that have ended before their first alert."""
+        self.recovered = {
+            key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
+        }
+        self.incidents = {
+            key: incident
+            for key, incident in self.incidents.items()
+            if incident.alert or key in current
+        }
 
     def _open_or_update(
         self, key: str, problem: Problem, now: datetime, interval: timedelta
@@ -252,7 +260,10 @@ class Ledger:
     def update_delivery_timer(
         self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
     ) -> None:
-        """Start timing how long alerts stay undelivered, or stop if no delivery can follow."""
+        """Start timing how long alerts stay undelivered, or stop if no delivery can follow.
+
+        The timer is ``unheard_at``. ``channels`` are those that could deliver the new ``alerts``.
+        """
         if self.unheard_at is not None:
             # Keep waiting while a recovery is recent, so that a short problem is noticed too.
             has_alerts = any(incident.alert for incident in self.incidents.values())
@@ -286,36 +297,23 @@ class Ledger:
     def from_json(cls, text: str) -> Self:
         """Return a stored state."""
         state = json.loads(text)
+        nested = {"alert": Alert, "growth": Growth}
         return cls(
             incidents={
-                key: _build_from_json(Incident, incident)
+                key: read_record(Incident, incident, nested)
                 for key, incident in state.get("incidents", {}).items()
             },
             recovered={
                 key: datetime.fromisoformat(at) for key, at in state.get("recovered", {}).items()
             },
             deliveries=[
-                _build_from_json(Delivery, delivery) for delivery in state.get("deliveries", [])
+                read_record(Delivery, delivery, nested) for delivery in state.get("deliveries", [])
             ],
             outage_id=state.get("outage_id"),
-            checked_at=state.get("checked_at") and datetime.fromisoformat(state["checked_at"]),
-            unheard_at=state.get("unheard_at") and datetime.fromisoformat(state["unheard_at"]),
+            checked_at=read_time(state.get("checked_at")),
+            unheard_at=read_time(state.get("unheard_at")),
             unheard_channels=state.get("unheard_channels", []),
         )
-
-
-def _build_from_json(record: Any, stored: dict[str, Any]) -> Any:
-    """Build a dataclass from JSON, ignoring the fields that a newer release may have stored."""
-    names = [record_field.name for record_field in fields(record)]
-    values = {name: stored[name] for name in names if name in stored}
-    for name, value in values.items():
-        if value and name == "alert":
-            values[name] = _build_from_json(Alert, value)
-        elif value and name == "growth":
-            values[name] = _build_from_json(Growth, value)
-        elif value and name.endswith("_at"):
-            values[name] = datetime.fromisoformat(value)
-    return record(**values)
 
 
 def _track_growth(
@@ -327,6 +325,7 @@ def _track_growth(
     growth = incident.growth or Growth(alerted_at=now, active_at=now)
     growth.measure(problems, now, _QUIET_SPELL * interval)
     if incident.growth is None:
+        # Take the first size as the reported one, from which the problem has to grow.
         incident.growth = growth
         growth.note_alert(now)
     if not problems:
@@ -342,6 +341,7 @@ def _track_growth(
     # Escalate only once it has been worse for as long as a new problem must last.
     if growth.worse_at is None or now - growth.worse_at < BEGIN_AFTER * interval:
         return []
+    # Quote a symptom that is larger than the problem itself. Otherwise name the effects.
     sentences = [_("This problem has worsened since the last alert.")]
     if largest_first[0] is not main:
         consequence_text, _detail = _redacted(largest_first[0])
@@ -414,8 +414,8 @@ class Growth:
         worse_at: since when it has deserved another alert; None if it doesn't.
         size: the sum of its problems and their consequences, at the last check.
         threshold: the size that deserves another alert.
-        earlier: set when it loses jobs again after a quiet spell, to its size before those
-            losses. Reset to None once an alert has reported them.
+        earlier: usually None. If it loses jobs again after a quiet spell, this is its size before
+            those losses, until an alert has reported them.
         lost: how many of its jobs were dead, expired or cancelled at the last check.
         total_lost: how many ever were, including those that were redriven or are too old to count.
         was_capped: whether, since the last alert, its queue was ever late only because of caps.
@@ -442,15 +442,15 @@ class Growth:
         own_keys = {problem.key for problem in problems}
         losses = [part for part in parts if part.kind in _LOSSES]
         lost = sum(loss.size for loss in losses if loss.key in own_keys)
-        # The size counts the last 24 hours, so it stays the same if a daily job dies every day. So
-        # check the time of the latest loss too.
+        # A size counts the losses of 24 hours, so it stays the same if a daily job dies every day.
+        # To notice that, also check when the latest job was lost (``last_age`` ago).
         loss_times = [now - loss.last_age for loss in losses if loss.last_age is not None]
         active_at = now if size > self.size else max([self.active_at, *loss_times])
         loses_again = lost > 0 and active_at - self.active_at >= quiet
         if loses_again:
             self.earlier = min(self.size, size)
         newly_lost = lost - self.lost
-        # A new loss that has replaced an old one in the size still counts as one job.
+        # If an old loss has aged out as the new one came, the size hides it. Count one job anyway.
         at_least = 1 if loses_again and size <= self.size else 0
         self.total_lost += max(newly_lost, at_least)
         # Lower the threshold as the problem shrinks. For a backlog, which may rise and fall, do so

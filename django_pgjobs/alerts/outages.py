@@ -9,10 +9,13 @@ it first waits to see whether the outage lasts, unless it has to exit. If the da
 down since the start, there is no holder. So a process that runs maintenance and has never reached
 the database sends an alert too, after a while.
 
-The recovery notice is sent by the same process, or by the next on its host, which finds the ledger
-in a file; see outage_file.py. A container's replacement lacks that file, so the holder stores the
-id of its next alert in the database in advance. If the holder doesn't return after an outage,
-another process that has seen the outage sends the recovery notice with that id.
+The recovery notice must have the id of the alert. It is sent by the first of these that can:
+
+1. The process that sent the alert.
+2. The next process on its host, which finds the ledger in a file; see outage_file.py.
+3. Any process that has seen the outage, if the holder doesn't return. A container's replacement
+   lacks the file, for example. For this case, the holder chooses the id of its next outage alert
+   in advance, and stores it in the database's ledger as ``outage_id``.
 
 An *interval* is the time between two checks.
 """
@@ -53,6 +56,7 @@ class Outages:
         self._settings = settings
         self._channels = channels
         self._file = OutageFile(settings)
+        #: Whether to report an outage that began before this process. A successful check ends it.
         self._reports_at_startup = maintains
         self._next_alert_id = uuid4().hex
         #: An outage that this process has seen, but whose alert another process had to send.
@@ -69,7 +73,7 @@ class Outages:
         return self._outage_left_to_holder is not None and self._time_since_outage() < patience
 
     def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
-        """Record that several checks in a row have failed."""
+        """Record that ``failures`` checks in a row have failed, because of ``problem``."""
         has_adopted = self._adopt()
         # If another process has to report this outage, remember it, in case that process never
         # returns to send the recovery.
@@ -135,6 +139,10 @@ class Outages:
         stored.checked_at = now
         self._outage_left_to_holder = None
         return recoveries
+
+    def withdraw_alert_id(self, stored: Ledger) -> None:
+        """Remove the id that ``take_over`` has stored. An exiting process sends no more alerts."""
+        stored.outage_id = None
 
     def save(self) -> None:
         """Store the alerts for the next process on this host."""

@@ -1,24 +1,23 @@
 """The loop that checks a database for problems and sends the alerts.
 
 Every worker and maintenance process runs it, so that a missing maintenance process is reported
-too. One of them holds a lease on the row of ``pgjobs_alerts`` and does the checks. The others try
-again when the lease expires, and keep no connection in between.
+too. One of them, the *holder*, has a lease on the row of ``pgjobs_alerts`` and does the checks.
+The others try again when the lease expires, and keep no connection in between. An *interval* is
+the time between two checks, and the *term* is how long the lease lasts unless it is renewed.
 
-An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
-it has been delivered. So it is sent once, or twice if its process dies between those two steps.
+That row stores the *ledger*: the open problems, each under a string *key*, and the undelivered
+alerts. An alert is stored before it is sent, in a write that is fenced by the lease, and is
+removed once it has been delivered. So it is sent once, or twice if its process dies in between.
 
-The watcher also pings an external monitor, by requesting ``ALERT_HEARTBEAT_URL``.
-If no channel can deliver, it stops doing so, and the external monitor raises the alarm
+An outage of the database can't be stored there. So each process has a second ledger in memory,
+``Outages.ledger``, only for the alerts about outages. The watcher delivers from both.
+
+The holder also pings an external monitor, by requesting ``ALERT_HEARTBEAT_URL``. If no channel
+(signal, email or webhook) can deliver, it stops doing so, and the monitor raises the alarm
 instead. How long an alert has been undelivered is stored too, so a restart doesn't reset that.
 
 A process that is refused new connections, as after a password rotation, checks on a session that
 its worker already has. So the alert doesn't depend on which process holds the lease.
-
-An outage of the database can't be stored there; see outages.py.
-
-An *interval* is the time between two checks, and the *term* is how long the lease lasts unless it
-is renewed. The *ledger* is the stored state: the open problems and the undelivered alerts. A
-problem's *key* is the string that identifies it.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cache, partial
 from time import monotonic
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import psycopg
 
@@ -64,8 +63,7 @@ from .senders import Sender, call_in_thread
 
 logger = logging.getLogger("django_pgjobs.alerts")
 
-#: The term of the lease, in intervals.
-_TERM: Final = 2
+_INTERVALS_PER_TERM: Final = 2
 #: How many intervals a process waits after it has lost the lease.
 _PAUSE_AFTER_LOST_LEASE: Final = 12
 #: The intervals between two pings of the external monitor.
@@ -78,20 +76,30 @@ _RECONNECT_WITHIN: Final = 3
 _SHORTEST_TERM: Final = timedelta(seconds=5)
 
 #: How many seconds a delivery in flight gets when the process stops.
-_LAST_DELIVERY: Final = 2.0
+_LAST_DELIVERY_WITHIN: Final = 2.0
 
 #: This many problems of one kind get an alert each. The others share one.
 _ALERTS_AT_MOST: Final = 50
 
 
+class _SeenLease(NamedTuple):
+    """The lease's expiry as last read, and when to take the lease if that is still unchanged."""
+
+    expires_at: datetime | None = None
+    take_over_at: float = 0.0
+
+
 class Watcher:
-    """Sends the alerts of one database while this process holds their lease."""
+    """Sends the alerts of one database while this process holds their lease.
+
+    ``maintains`` says whether the process runs maintenance too.
+    """
 
     def __init__(self, settings: PgJobsSettings, *, maintains: bool = False) -> None:
         self._settings = settings
         self._interval = settings.alert_interval
         self._interval_seconds = self._interval.total_seconds()
-        self._term = max(_TERM * self._interval, _SHORTEST_TERM)
+        self._term = max(_INTERVALS_PER_TERM * self._interval, _SHORTEST_TERM)
         self._reconnect_within = max(
             _RECONNECT_WITHIN * self._interval_seconds, settings.heartbeat_interval.total_seconds()
         )
@@ -107,18 +115,17 @@ class Watcher:
             name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
             for name, channel in configured_channels(settings).items()
         }
-        self._reporters = list_problem_channels(self._senders)
+        self._problem_channels = list_problem_channels(self._senders)
         #: The server's clock and the monotonic one, at the last check.
         self._clocks_at_check: tuple[datetime, float] | None = None
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
-        #: The expiry of the other process's lease, and when to give up waiting for its renewal.
-        self._other_lease: tuple[datetime | None, float] = (None, 0.0)
+        self._seen_lease = _SeenLease()
         self._outages = Outages(settings, self._senders, maintains=maintains)
         self._failures = 0
+        self._first_failure_at = 0.0
         self._check_at = 0.0
         self._ping_at = 0.0
-        self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
         self._trust_workers_at: float | None = None
 
@@ -149,16 +156,16 @@ class Watcher:
                 if checks:
                     with self._connect() as connection:
                         self._check(connection)
-                saved_ledger = self._ledger if self._save(self._term) else None
+                if self._save(self._term):
+                    saved_ledger = self._ledger
             except psycopg.Error as error:
                 if checks:
                     self._note_failure(error)
                 self._session.note_error(error)
         self._save_outages()
-        deliveries = [
-            *self._outages.ledger.deliveries,
-            *(saved_ledger.deliveries if saved_ledger else ()),
-        ]
+        deliveries = list(self._outages.ledger.deliveries)
+        if saved_ledger:
+            deliveries += saved_ledger.deliveries
         for sender in self._senders.values():
             sender.deliver(deliveries)
 
@@ -169,14 +176,14 @@ class Watcher:
             _log_alerts(alerts)
             for sender in self._senders.values():
                 sender.deliver(self._outages.ledger.deliveries)
-        wait([sender.call for sender in self._senders.values() if sender.call], _LAST_DELIVERY)
+        calls = [sender.call for sender in self._senders.values() if sender.call]
+        wait(calls, timeout=_LAST_DELIVERY_WITHIN)
         self._save_outages()
         self._outages.close()
         if self._ledger is not None:
-            # Withdraw the id that was stored in advance for this process's next outage alert.
-            self._ledger.outage_id = None
+            self._outages.withdraw_alert_id(self._ledger)
         with suppress(psycopg.Error):
-            self._save(timedelta(0))
+            self._save(term=timedelta(0))
         self._session.close()
 
     def _connect(self) -> AbstractContextManager[psycopg.Connection[Any]]:
@@ -193,17 +200,18 @@ class Watcher:
     def _check(self, connection: psycopg.Connection[Any]) -> None:
         """Try to take the lease. With it, check for problems and queue their alerts."""
         lease = self._take_lease(connection)
-        self._trust_workers_at = self._trust_workers_at or monotonic() + self._reconnect_within
+        if not self._trust_workers_at:
+            self._trust_workers_at = monotonic() + self._reconnect_within
         pause = self._interval
         # Just after an outage or a restart, healthy workers may still look unresponsive.
         is_settling = monotonic() < self._trust_workers_at
-        # Without a state, another process has the lease. Try again when that is due to expire.
+        # Only the holder gets the ledger (``state``). The others retry when the lease expires.
         if lease is None or lease.state is None:
             self._ledger = None
             self._session.close()
             if lease is not None:
-                # Wait at least a tenth of an interval, and at most ``_TERM`` intervals.
-                pause = min(lease.expires_at - lease.now, _TERM * self._interval)
+                # Wait at least a tenth of an interval, and at most two intervals.
+                pause = min(lease.expires_at - lease.now, _INTERVALS_PER_TERM * self._interval)
                 pause = max(pause, self._interval / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
@@ -226,7 +234,7 @@ class Watcher:
         _log_alerts(self._outages.take_over(ledger, now))
         if is_settling:
             ledger.resume(now, self._interval)
-        # To save traffic, first run the queries that had no rows last time without columns.
+        # To save traffic, a query that was empty last time first only checks that it still is.
         with expecting_no_rows(connection, self._empty_statements):
             health_data = read_health_data(connection, self._settings)
         problems = problems_to_alert(health_data)
@@ -234,9 +242,16 @@ class Watcher:
             problems = [
                 problem for problem in problems if problem.kind is not Kind.UNRESPONSIVE_WORKER
             ]
+        # The texts show these tenants as hashed ids, which the alerts replace with names.
         tenants = find_hashed_tenants(problems, health_data)
-        label = partial(_label_tenants, connection, tenants)
-        self._note(ledger, problems, ongoing_keys(health_data), now, label)
+        alerts = ledger.note(
+            problems,
+            ongoing=list(ongoing_keys(health_data)),
+            now=now,
+            interval=self._interval,
+            database=self._settings.database,
+        )
+        self._queue_alerts(ledger, _label_tenants(connection, tenants, alerts), now)
         # Ping the external monitor only while the maintenance process is running.
         if health_data.vitals.leader_id is not None:
             self._ping_monitor(ledger, now)
@@ -252,15 +267,13 @@ class Watcher:
             # proves that the database accepts writes again.
             take_alerts(connection, watcher_id=self._id, term=timedelta(0))
             return None
-        expiry, give_up_at = self._other_lease
-        lease = take_alerts(
-            connection,
-            watcher_id=self._id,
-            term=self._term,
-            abandoned=expiry if monotonic() >= give_up_at else None,
-        )
-        if lease is not None and lease.expires_at != expiry:
-            self._other_lease = (lease.expires_at, monotonic() + 3 * self._term.total_seconds())
+        seen = self._seen_lease
+        abandoned = seen.expires_at if monotonic() >= seen.take_over_at else None
+        lease = take_alerts(connection, watcher_id=self._id, term=self._term, abandoned=abandoned)
+        if lease is not None and lease.expires_at != seen.expires_at:
+            # The holder, which may be this process, has renewed it. Start the three terms again.
+            take_over_at = monotonic() + 3 * self._term.total_seconds()
+            self._seen_lease = _SeenLease(lease.expires_at, take_over_at)
         return lease
 
     def _save(self, term: timedelta) -> bool:
@@ -288,6 +301,7 @@ class Watcher:
             ledger.note_delivery(now + timedelta(seconds=max(times) - checked_at))
 
     def _save_outages(self) -> None:
+        """Record which alerts about outages were delivered, for the next process on this host."""
         for sender in self._senders.values():
             sender.mark_delivered(self._outages.ledger.deliveries)
         self._outages.save()
@@ -298,14 +312,14 @@ class Watcher:
         self._check_at = monotonic() + self._interval_seconds / 2
         self._trust_workers_at = None
         if self._failures == 1:
-            self._failed_at = monotonic()
+            self._first_failure_at = monotonic()
             logger.warning(
                 "Cannot check for alerts, will retry: %s database=%s",
                 first_line(error),
                 self._settings.database,
             )
         else:
-            age = timedelta(seconds=monotonic() - self._failed_at)
+            age = timedelta(seconds=monotonic() - self._first_failure_at)
             problem = replace(self._explain(error), age=age)
             is_holder = self._ledger is not None
             _log_alerts(self._outages.note_failure(problem, self._failures, is_holder=is_holder))
@@ -328,36 +342,17 @@ class Watcher:
             return problem
         return problem.with_detail(*explain_denial(denial))
 
-    def _note(
-        self,
-        ledger: Ledger,
-        problems: Sequence[Problem],
-        ongoing: Iterable[str],
-        now: datetime,
-        label: Callable[[list[Alert]], list[Alert]] = list,
-    ) -> None:
-        """Record a check's problems in the ledger, and queue the alerts that are due.
-
-        ``ongoing`` has the keys of everything that is still wrong. ``label`` puts tenants' names
-        into the alerts.
-        """
-        alerts = ledger.note(
-            problems,
-            list(ongoing),
-            now=now,
-            interval=self._interval,
-            database=self._settings.database,
-        )
-        alerts = label(alerts)
+    def _queue_alerts(self, ledger: Ledger, alerts: Sequence[Alert], now: datetime) -> None:
+        """Add new alerts to the ledger's deliveries, and log them."""
         ledger.add(alerts, self._senders, now=now)
-        ledger.update_delivery_timer(alerts, self._reporters, now=now)
+        ledger.update_delivery_timer(alerts, self._problem_channels, now=now)
         _log_alerts(alerts)
 
     def _ping_monitor(self, ledger: Ledger, now: datetime) -> None:
         """Ping the external monitor if that is due, unless alerts can't be delivered."""
         url = self._settings.alert_heartbeat_url
         database = self._settings.database
-        # Ping only for the first database, or one shard's pings would hide another's silence.
+        # Ping only for shard number 0, or one shard's pings would hide another's silence.
         if not url or get_shards()[database].number or monotonic() < self._ping_at:
             return
         self._ping_at = monotonic() + (_PING_EVERY - 0.5) * self._interval_seconds
@@ -432,7 +427,7 @@ def alert_threads(shards: Iterable[PgJobsSettings], *, maintains: bool = False) 
         for watcher in watchers:
             watcher.stop()
         for thread in threads:
-            thread.join(2 * _LAST_DELIVERY)
+            thread.join(2 * _LAST_DELIVERY_WITHIN)
 
 
 @contextmanager
@@ -443,7 +438,7 @@ def alerts_on_demand(
 
     @cache
     def start() -> None:
-        # A module with jobs may connect a receiver.
+        # A module with jobs may connect a receiver of problem_started, which counts as a channel.
         registry.discover()
         stack.enter_context(alert_threads(shards, maintains=maintains))
 
@@ -454,10 +449,10 @@ def alerts_on_demand(
 def problems_to_alert(health_data: HealthData) -> list[Problem]:
     """Return the problems that are causes, as opposed to symptoms.
 
-    A check reads a limited number of rows of each kind. So a problem that is missing may just be
-    unread, and must not count as recovered. ``ongoing_keys`` returns an "unread" key for each kind
-    that is at its row limit. Here each problem gets that key among its ``sequels``, which are the
-    keys that keep its incident open.
+    A check reads a limited number of rows of each kind. If there are more, a problem may be
+    missing only because it wasn't read, and must not count as recovered. So ``ongoing_keys`` then
+    adds an "unread" key for that kind. Here each problem gets that key among its ``sequels``: the
+    keys that keep it from recovering.
     """
     return [
         replace(cause, sequels=(*cause.sequels, problem_key("unread", cause.kind)))
