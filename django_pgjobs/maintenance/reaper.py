@@ -83,10 +83,10 @@ class Reaper:
     _last_connection: psycopg.Connection[Any] | None = field(default=None, init=False)
     #: When the grace period ends, if it covers leases that had already expired. A process that
     #: runs maintenance only once waits until then, so that it recovers their jobs.
-    _waits_until: datetime | None = field(default=None, init=False)
+    _single_run_waits_until: datetime | None = field(default=None, init=False)
     #: When the grace period ends, if a locked row kept an expired lease from being extended.
     #: Nothing is reaped until then, because that lease still looks expired.
-    _pauses_until: datetime | None = field(default=None, init=False)
+    _no_reaping_until: datetime | None = field(default=None, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Reap one batch, or grant a grace period instead."""
@@ -103,21 +103,20 @@ class Reaper:
         clock = read_clock(connection)
         current = _RunClocks(on_server=clock.now, in_process=monotonic())
         report = Report()
-        # After a restart of the server or a gap between runs, grant a grace period. Otherwise
-        # reap.
+        # After a restart of the server or a gap between runs, grant a grace period. Else reap.
         if is_first_or_after_failure and self._has_restarted(clock):
             report = self._start_grace(connection, clock, self.lease)
         elif not self._follows_without_gap(connection, last, current):
             report = self._start_grace(connection, clock, grace)
-        elif not _is_grace_open(connection, self._pauses_until, clock.now):
-            self._pauses_until = None
+        elif not _is_grace_open(connection, self._no_reaping_until, clock.now):
+            self._no_reaping_until = None
             report = self._reap(connection, clock.now, batch_size)
-        if self._pauses_until is None:
+        if self._no_reaping_until is None:
             with suppress(errors.LockNotAvailable):
                 record_reaper_run(connection, at=clock.now)
         # Set only now: a run has to succeed to show that there was no outage.
         self._last_run = current
-        is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
+        is_waiting = _is_grace_open(connection, self._single_run_waits_until, clock.now)
         # A sleep beyond the tolerance would look like an outage, and delay the next recovery.
         return replace(report, is_waiting=is_waiting, max_sleep=self.lease.total_seconds() / 3)
 
@@ -152,10 +151,10 @@ class Reaper:
             overdue = list_expiring_leases(connection, by=clock.now - clock.uptime)
         # Keep waiting if an earlier grace period is still open. It has extended the expired
         # leases, so they are no longer listed.
-        is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
+        is_waiting = _is_grace_open(connection, self._single_run_waits_until, clock.now)
         extended = grant_grace(connection, grace=grace, now=clock.now)
-        self._waits_until = until if overdue or is_waiting else None
-        self._pauses_until = until if set(expired) - set(extended) else None
+        self._single_run_waits_until = until if overdue or is_waiting else None
+        self._no_reaping_until = until if set(expired) - set(extended) else None
         return Report(notes={"grace": len(extended)} if extended else {})
 
     def _reap(self, connection: psycopg.Connection[Any], now: datetime, batch_size: int) -> Report:
@@ -215,6 +214,7 @@ def count_endings(
         if attempt.status == JobStatus.DEAD
     )
     if counts:
+        # These are plain counts, so they have no histogram bucket and no sum of durations.
         statistics = [Statistic(*key, 0.0, count, 0) for key, count in counts.items()]
         add_statistics(connection, statistics, release=release_or_checksum())
     ends = Counter((attempt.queue_name, attempt.status) for attempt in reaped)

@@ -69,7 +69,7 @@ class StatisticsKeeper:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MinutePruner:
-    """Deletes the counts that are too old for any chart, and merges older ones of job names."""
+    """Deletes the counts that are too old for any chart, and merges old counts per job name."""
 
     interval: timedelta = timedelta(minutes=10)
     name: str = "minutes"

@@ -1,5 +1,10 @@
 """Start new epochs of pending rows, so that claims skip dead index entries.
 
+While a long transaction holds back vacuum, each claimed job leaves a dead entry at the front of
+the claim index, and later claims must step over it. An *epoch* is a number in each row, and the
+first column of that index. So claims can skip an old epoch with all of its dead entries.
+``EpochKeeper`` in epochs.py calls ``PendingEpochs.step``, which is the place to start reading.
+
 New pending rows are written into the newest epoch, ``Epochs.epoch``. Claims scan every epoch from
 ``Epochs.epoch_low`` up to it in full. When a new epoch starts, the previous one is *closed*, and
 one of two things happens to its rows before ``epoch_low`` is raised past it:
@@ -38,9 +43,9 @@ from .horizon import DeadEntryCounter
 #: Maximum number of kept epochs. Each costs a claim one extra index probe per tenant.
 MAX_KEPT: Final = 8
 
-#: The number of claims needed to keep another epoch is multiplied by this each time. So only a few
+#: Each kept epoch multiplies the dead entries that justify keeping another by this. So only a few
 #: epochs are kept, however long the backlog grows.
-_CLAIMS_FACTOR: Final = 4
+_KEEP_FACTOR: Final = 4
 
 
 # Claim floors: where the live rows of each kept epoch start, so that claims skip dead entries.
@@ -113,9 +118,13 @@ class LateWriters:
     """
 
     _closed_epochs: list[_ClosedEpoch] = field(default_factory=list, init=False)
+    #: The epochs to scan next time even if no transaction has ended.
+    _epochs_to_recheck: set[int] = field(default_factory=set, init=False)
 
-    def __bool__(self) -> bool:
-        return bool(self._closed_epochs)
+    @property
+    def has_work_left(self) -> bool:
+        """Whether some epoch has to be scanned again, now or after a transaction has ended."""
+        return bool(self._closed_epochs or self._epochs_to_recheck)
 
     def note_closed(self, connection: psycopg.Connection[Any], epoch: int) -> None:
         """Record the transactions that may still write into ``epoch``, which has just closed."""
@@ -125,25 +134,22 @@ class LateWriters:
 
     def recheck(self, epoch: int) -> None:
         """Make the next call of ``take_epochs_to_scan`` return ``epoch`` in any case."""
-        self._closed_epochs.append(_ClosedEpoch(epoch=epoch, writers=_ENDED_WRITER))
+        self._epochs_to_recheck.add(epoch)
 
     def take_epochs_to_scan(self, connection: psycopg.Connection[Any]) -> list[int]:
-        """Return the epochs that may have been written by transactions that have now ended."""
-        if not self._closed_epochs:
+        """Return the epochs to recheck, and those of which a writer has ended since."""
+        if not self.has_work_left:
             return []
-        writers = list_writers(connection)
-        written = []
+        open_writers = list_writers(connection)
+        to_scan = list(self._epochs_to_recheck)
+        self._epochs_to_recheck.clear()
         for closed in self._closed_epochs:
-            remaining = closed.writers & writers
-            if remaining != closed.writers:
-                written.append(closed.epoch)
-            closed.writers = remaining
+            still_open = closed.writers & open_writers
+            if still_open != closed.writers:
+                to_scan.append(closed.epoch)
+            closed.writers = still_open
         self._closed_epochs = [closed for closed in self._closed_epochs if closed.writers]
-        return written
-
-
-#: An id that matches no transaction, and so looks like one that has just ended.
-_ENDED_WRITER: Final = frozenset({"ended"})
+        return to_scan
 
 
 # The epochs themselves.
@@ -165,20 +171,20 @@ class PendingEpochs:
     _dead_entries: DeadEntryCounter = field(default_factory=DeadEntryCounter, init=False)
     _late_writers: LateWriters = field(default_factory=LateWriters, init=False)
     _floors: FloorWriter = field(init=False)
-    # When that count reaches this number, the backlog is counted and an epoch may start.
-    _claims_for_next_count: int = field(default=0, init=False)
+    # With this many dead entries, the backlog is counted to see whether an epoch should start.
+    _dead_entries_for_next_try: int = field(default=0, init=False)
     # Whether the closed epoch has too many rows to move; None if they haven't been counted.
     _is_backlog_long: bool | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         """Set the initial counts."""
         self._floors = FloorWriter(claims_per_epoch=self.claims_per_epoch)
-        self._claims_for_next_count = self.claims_per_epoch
+        self._dead_entries_for_next_try = self.claims_per_epoch
 
     @property
     def has_late_writers(self) -> bool:
         """Whether an open transaction may still write into a closed epoch."""
-        return bool(self._late_writers)
+        return self._late_writers.has_work_left
 
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
@@ -188,11 +194,11 @@ class PendingEpochs:
             # Another process has been in charge, and any open transaction may write into an epoch
             # that it closed. So scan all epochs (from 0) now, and again as those transactions end.
             self._floors.adopt(epochs)
-            self._late_writers.note_closed(connection, 0)
-            self._late_writers.recheck(0)
+            self._late_writers.note_closed(connection, epoch=0)
+            self._late_writers.recheck(epoch=0)
         newest = self._start_epoch_if_due(connection, epochs)
         has_closed_epoch = epochs.epoch_low < newest
-        if has_closed_epoch and self._must_keep(connection, epochs):
+        if has_closed_epoch and self._is_too_long_to_move(connection, epochs):
             self._floors.write(connection, epochs, epoch=newest)
             raise_epoch_low(connection, epoch=newest)
             self._is_backlog_long = None
@@ -203,30 +209,31 @@ class PendingEpochs:
     def _start_epoch_if_due(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
         """Start an epoch if one is due; return the newest."""
         dead_entries = self._dead_entries.count(epochs)
-        if epochs.epoch_low < epochs.epoch or dead_entries < self._claims_for_next_count:
+        if epochs.epoch_low < epochs.epoch or dead_entries < self._dead_entries_for_next_try:
             return epochs.epoch
         # Moving the backlog is worthwhile only if it has fewer rows than there are dead entries.
         is_backlog_long = count_pending(connection, limit=dead_entries) >= dead_entries
-        if is_backlog_long and not self._may_keep(epochs, dead_entries):
-            # Counting has a cost too, so wait for 50% more claims before counting again.
-            self._claims_for_next_count = dead_entries * 3 // 2
+        if is_backlog_long and not self._is_worth_keeping(epochs, dead_entries):
+            # Counting has a cost too, so wait for 50% more dead entries before the next try.
+            self._dead_entries_for_next_try = dead_entries * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
         self._late_writers.note_closed(connection, epochs.epoch)
         self._dead_entries.restart(epochs)
         self._is_backlog_long = is_backlog_long
-        self._claims_for_next_count = self.claims_per_epoch
+        self._dead_entries_for_next_try = self.claims_per_epoch
         return newest
 
-    def _may_keep(self, epochs: Epochs, claims: int) -> bool:
-        """Return whether there is room for another kept epoch, and enough claims to justify it."""
-        claims_needed = self.claims_per_epoch * _CLAIMS_FACTOR**epochs.kept
-        return epochs.kept < MAX_KEPT and claims >= claims_needed
+    def _is_worth_keeping(self, epochs: Epochs, dead_entries: int) -> bool:
+        """Return whether another epoch may be kept, and has enough dead entries to justify it."""
+        needed = self.claims_per_epoch * _KEEP_FACTOR**epochs.kept
+        return epochs.kept < MAX_KEPT and dead_entries >= needed
 
-    def _must_keep(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
-        """Return whether the backlog is too long to move, so that its epoch has to be kept."""
+    def _is_too_long_to_move(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
+        """Return whether the closed epoch has so many rows that it has to be kept."""
         if self._is_backlog_long is None:
-            # Another process started the newest epoch, so this one hasn't counted the backlog yet.
+            # Another process has closed the epoch, so its dead entries are unknown here. Compare
+            # the backlog with the fewest that start an epoch.
             limit = self.claims_per_epoch
             self._is_backlog_long = (
                 epochs.kept < MAX_KEPT and count_pending(connection, limit=limit) >= limit
@@ -245,6 +252,7 @@ class PendingEpochs:
         Once the closed epochs are empty, raise ``epoch_low``, so that claims skip them.
         """
         oldest = min([epochs.epoch_low, *self._late_writers.take_epochs_to_scan(connection)])
+        # The result is a list of ids that also knows which rows the scan had to skip.
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
         # If rows may remain where claims don't scan in full, search from there again next time.

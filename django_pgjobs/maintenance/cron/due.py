@@ -59,10 +59,10 @@ class Decision:
     Attributes:
         fire: the scheduled times to enqueue a job for, in order.
         skip: the scheduled times that are skipped because a job is still unfinished.
-        queue: the scheduled time that waits for the previous job to finish.
+        queued_slot: the scheduled time that waits for the previous job to finish.
         missed: the missed times to list in the meta of the first job in ``fire``.
         unreported: the times that are unreported before any job is enqueued. Unlike ``missed``,
-            this includes a missed time that is in ``fire`` or ``queue``.
+            this includes a missed time that is in ``fire`` or ``queued_slot``.
         has_dropped_times: whether missed times that should each get a job were dropped, because
             there were more than the catch-up limit allows.
         handled_until: the last scheduled time that was handled; None if none was due.
@@ -71,7 +71,7 @@ class Decision:
 
     fire: tuple[datetime, ...] = ()
     skip: tuple[datetime, ...] = ()
-    queue: datetime | None = None
+    queued_slot: datetime | None = None
     missed: MissedTimes | None = None
     unreported: MissedTimes | None = None
     has_dropped_times: bool = False
@@ -84,8 +84,8 @@ class Decision:
             return self.unreported
         # The new job has reported all but the queued time, so keep that one. If a later time
         # replaces it, it never gets a job, and the next job must list it.
-        if self.queue in self.unreported.slots:
-            return MissedTimes((self.queue,), is_all=True)
+        if self.queued_slot in self.unreported.slots:
+            return MissedTimes((self.queued_slot,), is_all=True)
         return None
 
 
@@ -102,7 +102,7 @@ class _Overlapped(NamedTuple):
 
     fire: list[datetime]
     skip: list[datetime]
-    queue: datetime | None = None
+    queued_slot: datetime | None = None
 
 
 def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
@@ -125,11 +125,11 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
     )
     caught_up = _apply_catch_up(schedule, on_time, times)
     overlapped = _apply_overlap(schedule, caught_up.due, has_unfinished_job=is_unfinished)
-    with_own_job = {*overlapped.fire, overlapped.queue}
+    with_own_job = {*overlapped.fire, overlapped.queued_slot}
     return Decision(
         fire=tuple(overlapped.fire),
         skip=tuple(overlapped.skip),
-        queue=overlapped.queue,
+        queued_slot=overlapped.queued_slot,
         missed=_times_to_list(caught_up.unreported, with_own_job, schedule.catch_up_limit),
         unreported=caught_up.unreported,
         has_dropped_times=caught_up.has_dropped_times,
@@ -223,4 +223,4 @@ def _apply_overlap(
     rest = due[len(fire) :]
     if schedule.overlap == Overlap.SKIP or not rest:
         return _Overlapped(fire=fire, skip=rest)
-    return _Overlapped(fire=fire, skip=rest[:-1], queue=rest[-1])
+    return _Overlapped(fire=fire, skip=rest[:-1], queued_slot=rest[-1])

@@ -48,7 +48,8 @@ def _list_overdue(connection: psycopg.Connection[Any], limit: int) -> list[LateS
     """Return the schedules that have missed a scheduled time, or cannot fire."""
     listed = list_late_schedules(connection, late_after=ON_TIME, limit=limit)
     late = {schedule.id: schedule for schedule in listed}
-    # Until the scheduler has seen a schedule, it is listed as due since it was created.
+    # A schedule is *unplanned* until the scheduler has seen it, and is listed as due since it was
+    # created. Compute its real first time instead.
     ids = [schedule.id for schedule in listed if not schedule.problem]
     if not ids:
         return listed
@@ -64,8 +65,9 @@ def _list_overdue(connection: psycopg.Connection[Any], limit: int) -> list[LateS
 
 def _first_due_at(schedule: UnplannedSchedule) -> datetime:
     try:
-        dates = schedule.start_at, schedule.end_at
-        times = read_schedule_times(schedule.cron_expression, schedule.timezone, *dates)
+        times = read_schedule_times(
+            schedule.cron_expression, schedule.timezone, schedule.start_at, schedule.end_at
+        )
         first = times.next(schedule.handled_until)
     except InvalidSchedule:
         # It will never fire, so it stays on the list.

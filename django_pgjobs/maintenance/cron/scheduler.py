@@ -142,9 +142,7 @@ class Scheduler:
         # Separate the firings that would duplicate a unique job.
         holders, predecessors = _find_holders(connection, firings, self.registry)
         firings, duplicates = _split_off_duplicates(firings, holders)
-        if holders:
-            # If a workflow has enqueued the holder, record that the schedule now relies on it too.
-            record_needs(connection, [(job_id, None) for job_id in holders.values()])
+        _spare_holders(connection, holders)
         # Insert the jobs. Each successor is blocked until its predecessor has ended.
         schedules = {schedule.id: schedule for schedule, _ in decisions}
         for position, firing in enumerate(firings):
@@ -158,13 +156,11 @@ class Scheduler:
         if skipped:
             skip_slots(connection, skipped, now=now)
         last_jobs = {job.schedule_id: job.job_id for job in fired}
-        advances = [
-            _build_advance(
-                schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id)
-            )
+        updates = [
+            _build_update(schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id))
             for schedule, decision in decisions
         ]
-        advance_schedules(connection, advances, now=now)
+        advance_schedules(connection, updates, now=now)
         pending = Counter(job.queue_name for job in fired if job.is_pending)
         # If a job that is backing off has kept a new time from firing, retry that job early.
         if get_settings().strict_schedules:
@@ -290,18 +286,27 @@ def _list_skipped_times(
 def _find_jobs_to_retry_early(
     decisions: _Decisions, holders: Mapping[int, JobId]
 ) -> dict[JobId, datetime]:
-    """Return each job that holds back a new scheduled time, and when that run was due to start."""
+    """Return each job that holds back a new scheduled time, and when that run was due to start.
+
+    If such a job is backing off after a failure, it gets an extra try at that time. Otherwise a
+    long backoff would keep a frequent schedule from running at all.
+    """
     retry_times = {}
     for schedule, decision in decisions:
-        if isinstance(decision, Decision) and (slot := decision.handled_until):
-            # A time that the overlap policy lets through may still meet a unique key.
-            job_id = holders.get(schedule.id) if decision.fire else schedule.last_job_id
-            if job_id is not None:
-                retry_times[job_id] = slot + jitter_delay(schedule, slot)
+        if not isinstance(decision, Decision) or not decision.handled_until:
+            continue
+        # If no time fires, the schedule's last job is unfinished, and holds the new time back.
+        job_id = schedule.last_job_id
+        if decision.fire:
+            # The overlap policy has let the time through, but a job may hold its unique key.
+            job_id = holders.get(schedule.id)
+        if job_id is not None:
+            slot = decision.handled_until
+            retry_times[job_id] = slot + jitter_delay(schedule, slot)
     return retry_times
 
 
-def _build_advance(
+def _build_update(
     schedule: DueSchedule,
     decision: Decision | InvalidSchedule,
     job_id: JobId | None,
@@ -327,12 +332,12 @@ def _build_advance(
         id=schedule.id,
         handled_until=decision.handled_until,
         next_run_at=decision.next_run_at,
-        queued_slot_at=decision.queue,
+        queued_slot_at=decision.queued_slot,
         job_id=job_id,
         # Don't record the holder with queue_one: a later time would wait for that job, and then
         # repeat its work.
         holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
-        missed_slots=unreported.to_json(decision.queue) if unreported else None,
+        missed_slots=unreported.to_json(decision.queued_slot) if unreported else None,
     )
 
 
@@ -356,6 +361,16 @@ def _find_holders(
         else:
             holders[schedule_id] = conflict.job_id
     return holders, predecessors
+
+
+def _spare_holders(connection: psycopg.Connection[Any], holders: Mapping[int, JobId]) -> None:
+    """Record that schedules rely on these jobs in place of their own runs.
+
+    A workflow may have enqueued such a job. Cancelling that workflow then doesn't cancel the job.
+    """
+    if holders:
+        # Each pair is a job and the meta of the duplicate, which a schedule doesn't pass on.
+        record_needs(connection, [(job_id, None) for job_id in holders.values()])
 
 
 def _split_off_duplicates(
