@@ -75,6 +75,8 @@ def run_worker_here(
     # A chosen number of processes is a maximum, and the process pool takes one of them.
     max_processes = settings.process_concurrency
     commands = max_processes - 1 if max_processes else COMMAND_CONCURRENCY
+    # Only the default concurrency shrinks to fit the memory.
+    memory_bytes = find_memory_per_worker(settings, _count_web_processes()) if is_default else None
     options = WorkerOptions(
         queues=queues,
         excluded_queues=excluded,
@@ -85,9 +87,7 @@ def run_worker_here(
         is_embedded_default=is_default,
         process_concurrency=1,
         command_concurrency=min(concurrency, commands),
-        memory_bytes=find_memory_per_worker(settings, _count_web_processes())
-        if is_default
-        else None,
+        memory_bytes=memory_bytes,
     )
     worker = EmbeddedWorker(options, maintains=maintains)
     _workers.append(worker)

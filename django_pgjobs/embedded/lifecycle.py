@@ -81,6 +81,7 @@ class EmbeddedWorker:
 
     options: WorkerOptions
     maintains: bool
+    #: The process in which it has started. A fork of that process has to start its own.
     _pid: int | None = None
     _stopping: threading.Event = field(default_factory=threading.Event)
     _starting: threading.Lock = field(default_factory=threading.Lock)
@@ -98,6 +99,7 @@ class EmbeddedWorker:
         """Receive ``request_started``: start the worker, and enforce ``max_requests``."""
         if _is_test_client(sender):
             return
+        # Django's ASGI handler sends the signal with ``scope``, and the WSGI one with ``environ``.
         self.ensure_started(is_asgi="scope" in kwargs)
         if limit := self._take_reached_limit():
             _new_thread("pgjobs-recycling", partial(self._recycle, limit)).start()
