@@ -2,7 +2,8 @@
 
 The claimer creates an ``Attempt`` for each job that may start, and adds it to
 ``AttemptsInFlight``. A pool runs its handler, the heartbeat renews its lease, and the finisher
-removes it. A pool counts *handler calls*: one for each attempt, or one for a whole chunk.
+removes it. A pool counts *handler calls*: one for each attempt, or one for a whole chunk. An
+attempt is *prefetched* if it was claimed while its pool was full, and still waits for a slot.
 """
 
 from __future__ import annotations
@@ -63,6 +64,7 @@ class Attempt:
         started_at: When its handler was called or, until then, when it got its slot. If it never
             got a slot, this is None, and the attempt sends no signal and isn't reported.
         seconds: The handler's run time, once the outcome is decided.
+        unsent_signals: Django signals about it that have yet to be sent, with their arguments.
         report: Reports the recorded outcome to the log and to Sentry.
         scope: The context variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Stops what the handler has left running. It is set once the handler has
@@ -74,7 +76,7 @@ class Attempt:
         start_by: When the job expires (in a chunk, the first job to expire), on the monotonic
             clock. It is set only if the attempt may have to wait for a slot.
         claimed_at: When the worker received the job, on the monotonic clock.
-        has_concurrency_limit: See ``JobDefinition.declares_concurrency``.
+        has_concurrency_limit: Whether the job's code declares one. See ``is_exclusive``.
         lock: Guards the phase, the outcome and the unsent signals.
     """
 
@@ -129,8 +131,8 @@ class Attempt:
         """Keep the attempt from being abandoned while the worker stops what its handler started.
 
         In a large or busy process, the cleanup can outlast the grace period even though the
-        handler has returned in time. Afterward, the attempt is spared for as long again as the
-        cleanup took, so that the signal receivers lose none of their time.
+        handler has returned in time. The signal receivers that run next must not lose that time:
+        after a cleanup of 3 seconds, the attempt isn't abandoned for another 3.
         """
         began_at = monotonic()
         self.not_abandoned_before = began_at + _CLEANUP_WITHIN
@@ -144,7 +146,7 @@ class Attempt:
     def may_start(self) -> bool:
         """Whether the pool may call the handler. If not, the pool requeues the job.
 
-        That includes a job that has expired while waiting: the database decides its status.
+        A job that has expired while it waited is requeued too. The database decides its status.
         """
         is_late = self.start_by is not None and monotonic() >= self.start_by
         return not (is_late or self.is_withdrawn or self.context.is_stopping)
@@ -194,13 +196,15 @@ class Attempt:
     @property
     def lifecycle(self) -> Lifecycle:
         """The hooks that this kind of job, such as a Celery task, adds to its attempts."""
+        # Without a definition, use the default, which is an attribute of the class.
         return (self.definition or JobDefinition).lifecycle
 
     @property
     def acknowledges_early(self) -> bool:
         """Whether the handler records its own start and then never reruns, as in Celery."""
-        job = self.definition
-        return job is not None and job.lifecycle.acknowledges_early(job.max_attempts)
+        if (definition := self.definition) is None:
+            return False
+        return definition.lifecycle.acknowledges_early(definition.max_attempts)
 
     @property
     def key(self) -> tuple[JobId, FenceToken]:
@@ -222,7 +226,7 @@ class Attempt:
 
     @property
     def is_cut_short(self) -> bool:
-        """Whether the handler has timed out or was told to stop."""
+        """Whether the handler has timed out, or all jobs of its call were told to stop."""
         if not self.chunk:
             return self.context._is_cut_short or bool(self.context._stop_reason)
         if self.handler_context._is_cut_short:
@@ -249,8 +253,8 @@ class Attempt:
 Submission = tuple[Attempt, AttemptOutcome]
 
 
-def list_jobs(attempts: list[Attempt]) -> str:
-    """List jobs for the log. Those that were claimed first are the likeliest to be hung."""
+def format_jobs(attempts: list[Attempt]) -> str:
+    """Name jobs for the log. Only the first are shown, which are the likeliest to be hung."""
     names = [
         f"{attempt.job.job_name} #{attempt.job.id}" for attempt in attempts[:_MAX_JOBS_LISTED]
     ]
@@ -271,7 +275,8 @@ def add_waiting(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
 def count_slots(attempts: Iterable[Attempt], load: PoolLoad) -> float:
     """Return how many slots of a pool these attempts use.
 
-    That is the number of running calls, or the slots they are expected to fill if that is more.
+    Each running call uses one. Prefetched calls count too: if 8 jobs of a name keep one slot busy,
+    16 of them use two, even while only one runs. The larger of the two counts is returned.
     """
     calls = [attempt for attempt in attempts if attempt.takes_slot]
     names = Counter(call.job.job_name for call in calls)
@@ -353,7 +358,8 @@ class AttemptsInFlight:
             for pool, calls in _calls_by_pool(attempts):
                 self._loads[pool].add([call.job.job_name for call in calls])
             for attempt in attempts:
-                # A job that may have to wait for a slot must not start once it has expired.
+                # A job that may have to wait for a slot must not start once it has expired. A
+                # chunk's first attempt holds the earliest expiry of all its jobs.
                 if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
                     first = attempt.chunk_members[0]
                     start_by = monotonic() + attempt.job.expires_in
@@ -429,6 +435,7 @@ class AttemptsInFlight:
             self._without_slot.update(attempt.job.fence_token for attempt in attempts)
 
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
+        """Take attempts off their pools' loads, and wake the threads that wait for room."""
         counted = [
             attempt for attempt in attempts if attempt.job.fence_token not in self._without_slot
         ]
@@ -441,9 +448,9 @@ class AttemptsInFlight:
         with self._changed:
             return list(self._attempts.values())
 
-    def pool_reserve(self, pool: str) -> int:
-        """Return the ``PoolLoad.reserve`` of a pool."""
-        return self._loads[pool].reserve
+    def count_outcomes_to_hold(self, pool: str) -> int:
+        """Return how many outcomes of a pool's jobs may wait to be written together."""
+        return self._loads[pool].outcomes_to_hold
 
     def tokens(self) -> list[FenceToken]:
         """Return the fencing tokens of the attempts that are in flight or were given up."""
@@ -484,6 +491,7 @@ def _calls_by_pool(attempts: Iterable[Attempt]) -> ItemsView[str, list[Attempt]]
     """Group the attempts that take a slot by pool. In a chunk, only the first takes one."""
     calls: defaultdict[str, list[Attempt]] = defaultdict(list)
     for attempt in attempts:
+        # The first test only saves a call for each ordinary job.
         if not attempt.chunk or attempt.takes_slot:
             calls[attempt.pool].append(attempt)
     return calls.items()

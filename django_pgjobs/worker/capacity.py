@@ -2,7 +2,8 @@
 
 A pool *prefetches* about ``PREFETCH_SECONDS`` of work: many jobs if they are fast, and none if
 they are slow. Its *target* is the resulting number of jobs to have in flight, including the
-running ones. The module counts what is available in three ways:
+running ones. For example, 10 threads whose jobs take 10 ms have a target of 85: 10 jobs that run,
+and 75 that are done within the next 75 ms. The module counts what is available in three ways:
 
 - *room*: how many more jobs to claim, including those to prefetch;
 - *free* slots: how many more jobs could start right away;
@@ -36,9 +37,9 @@ MAX_PREFETCH_WAIT: Final = 1.0
 #: Seconds after which a pool that gets and finishes no job is idle. See claim/idle_pools.py.
 IDLE_AFTER: Final = 0.25
 
-#: Seconds before a slot is reported as free. On a busy CPU, most of a saturated pool's slots can
-#: be between two jobs at once.
-FREE_AFTER: Final = 3.0
+#: Seconds for which a slot must be free to count as unused. On a busy CPU, most of a saturated
+#: pool's slots can be between two jobs at once.
+UNUSED_AFTER: Final = 3.0
 
 #: Weight of the newest run in the moving average.
 _NEWEST_RUN_WEIGHT: Final = 0.05
@@ -126,10 +127,11 @@ class PoolLoad:
     """The load of one pool with ``size`` slots.
 
     Attributes:
-        run_time: The average over all of its jobs. ``times`` has the average for each job name.
-        in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
+        run_time: The average run time of all of its jobs.
+        times: The average run time of each job name. All pools of a worker share this.
+        in_flight: How many of its jobs have no recorded outcome. ``names`` counts them by name.
         work: The expected total run time of those jobs, in seconds. See ``expected_work``.
-        taken: How many slots those jobs keep busy. Fast jobs share one: see ``jobs_per_slot``.
+        taken: How many slots those jobs would keep busy: one for each ``jobs_per_slot`` of them.
         last_progress_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
@@ -148,7 +150,7 @@ class PoolLoad:
     payload_bytes: int = 1
     claimed_at: float = 0.0
     shrunk_for: int = 0
-    #: The peak number of taken slots, for each recent second in which jobs have ended.
+    #: The peak number of slots in use, for each recent second in which jobs have ended.
     _peaks: dict[int, int] = field(default_factory=dict)
 
     def note_claim(self) -> None:
@@ -193,7 +195,7 @@ class PoolLoad:
 
     @property
     def unused(self) -> int:
-        """How many slots have been free for ``FREE_AFTER``, and so aren't between two jobs."""
+        """How many slots have been free for ``UNUSED_AFTER``, and so aren't between two jobs."""
         free = self.free
         peak = max(self._recent_peaks().values(), default=0)
         return max(0, min(free, self.size - peak))
@@ -228,7 +230,7 @@ class PoolLoad:
         return target - self.in_flight if self.in_flight < self._refill_below(target) else 0
 
     @property
-    def reserve(self) -> int:
+    def outcomes_to_hold(self) -> int:
         """How many outcomes the finisher may hold back without delaying a claim or a start.
 
         Outcomes wait briefly so that more are written together, and their jobs count as in flight
@@ -246,7 +248,7 @@ class PoolLoad:
         return self.in_flight > self.size
 
     def _note_peak(self) -> None:
-        """Record how many slots are taken now, if that is the most in this second."""
+        """Record how many slots are in use now, if that is the most in this second."""
         # A new dict, because the heartbeat reads it without a lock.
         peaks = self._recent_peaks()
         second = int(monotonic())
@@ -254,8 +256,8 @@ class PoolLoad:
         self._peaks = peaks
 
     def _recent_peaks(self) -> dict[int, int]:
-        since = monotonic() - FREE_AFTER
-        return {second: taken for second, taken in self._peaks.items() if second > since}
+        since = monotonic() - UNUSED_AFTER
+        return {second: peak for second, peak in self._peaks.items() if second > since}
 
     def _target(self, seconds: float | None) -> int:
         """Return how many jobs of this run time to have in flight, within the memory limit."""
@@ -290,15 +292,16 @@ def find_slow_surplus(
     work = {name: load.expected_work(name) for name, load in loads.items()}
     if all(seconds < PREFETCH_SECONDS for seconds in work.values()):
         return []
-    last_staying = max(
+    last_kept = max(
         (index for index, job in enumerate(jobs) if job.job_name in names_to_keep), default=0
     )
+    # The seconds of work that the earlier jobs add to each pool, by the id() of its load.
     added_work = defaultdict[int, float](float)
     for index, job in enumerate(jobs):
         load = loads[job.job_name]
         seconds = work[job.job_name]
         is_full = load.work + added_work[id(load)] >= load.size * MAX_PREFETCH_WAIT
-        if index > last_staying and seconds >= PREFETCH_SECONDS and is_full:
+        if index > last_kept and seconds >= PREFETCH_SECONDS and is_full:
             return jobs[index:]
         added_work[id(load)] += seconds
     return []
@@ -332,20 +335,21 @@ class Capacity:
             name: PoolLoad(size, times=times, prefetches=prefetches)
             for name, size in sizes.items()
         }
-        self._pools = defaultdict[str, set[str]](set)
-        self._queues = {pool: set[str]() for pool in self.loads}
+        self._pools_by_queue = defaultdict[str, set[str]](set)
+        self._queues_by_pool = {pool: set[str]() for pool in self.loads}
         self.declare(pools_of_queues)
 
     def declare(self, pools_of_queues: Iterable[tuple[str, str]]) -> None:
-        """Note the pools that run the jobs of these queues."""
+        """Note where declared jobs run, given as pairs of a queue and a pool."""
         for queue, pool in pools_of_queues:
             if pool in self.loads:
-                self._pools[queue].add(pool)
-                self._queues[pool].add(queue)
-        self._declared_queues = frozenset(self._pools)
+                self._pools_by_queue[queue].add(pool)
+                self._queues_by_pool[pool].add(queue)
+        self._declared_queues = frozenset(self._pools_by_queue)
+        declared_pools = set[str]().union(*self._pools_by_queue.values())
         #: The pools that declared jobs use, or the ordinary pools if there are none. Only these
         #: limit claims, so that an unused pool doesn't hold back the others.
-        self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE, COMMANDS}
+        self.used_pools = declared_pools or set(self.loads) - {SPARE, COMMANDS}
 
     @property
     def has_prefetched(self) -> bool:
@@ -354,7 +358,7 @@ class Capacity:
 
     @property
     def running(self) -> int:
-        """How many slots are taken."""
+        """How many slots are in use, in all pools."""
         return sum(load.size - load.free for load in self.loads.values())
 
     def room(self, queue: str) -> int:
@@ -410,7 +414,7 @@ class Capacity:
 
     def list_busy_pools(self) -> frozenset[str]:
         """Return the pools in which at least half of the slots are in use."""
-        loads = {pool: self.loads[pool] for pool in self.used}
+        loads = {pool: self.loads[pool] for pool in self.used_pools}
         return frozenset(pool for pool, load in loads.items() if 2 * load.unused <= load.size)
 
     def _filter_queues_by_pools(
@@ -421,9 +425,9 @@ class Capacity:
         if self.is_draining:
             return frozenset()
         for pool, load in self.loads.items():
-            if pool in self.used and not can_take_jobs(load):
+            if pool in self.used_pools and not can_take_jobs(load):
                 # This also drops the undeclared queues, which need every pool.
-                queues = (queues & self._declared_queues) - self._queues[pool]
+                queues = (queues & self._declared_queues) - self._queues_by_pool[pool]
         return queues
 
     def _loads_for_queue(self, queue: str, idle: Collection[str] = ()) -> Iterator[PoolLoad]:
@@ -433,7 +437,7 @@ class Capacity:
         leave no pool.
         """
         # An undeclared queue can hold jobs for any pool.
-        pools = self._pools.get(queue) or self.used
+        pools = self._pools_by_queue.get(queue) or self.used_pools
         for optional in (self._occasional, idle):
             ignored = {pool for pool in optional if pool in pools and self.loads[pool].free}
             if others := pools - ignored:
@@ -455,10 +459,9 @@ class ShardRoundRobin:
         self.changed = threading.Condition()
         self._last = last
         self._clock = clock
-        #: The line, in order: each shard's check for room, and when it last asked for its turn.
+        #: The waiting shards in order, each with its ``has_room`` and when it last asked.
         self._waiting: dict[str, tuple[Callable[[], bool], float]] = {}
-        #: The shard that has the turn.
-        self._claiming: str | None = None
+        self._shard_with_turn: str | None = None
 
     def take(self, shard: str, has_room: Callable[[], bool]) -> bool:
         """Join the line. Return True if it is this shard's turn and there is room for its jobs."""
@@ -471,21 +474,21 @@ class ShardRoundRobin:
                 for alias, (room_check, asked_at) in self._waiting.items()
                 if now - asked_at < TURN_TIMEOUT
             }
-            if self._claiming in responsive:
-                return self._claiming == shard
+            if self._shard_with_turn in responsive:
+                return self._shard_with_turn == shard
             # The turn goes to the first shard in line that has room. Those in ``last`` come last.
             ready = (alias for alias, room_check in responsive.items() if room_check())
             next_shard = min(ready, key=lambda alias: alias in self._last, default=None)
             is_next = next_shard == shard
-            self._claiming = shard if is_next else None
+            self._shard_with_turn = shard if is_next else None
             return is_next
 
     def end(self, shard: str, *, wants_more: bool) -> None:
         """End the shard's turn, if it has one, and move it to the back of the line or drop it."""
         with self.changed:
             entry = self._waiting.pop(shard, None)
-            if self._claiming == shard:
-                self._claiming = None
+            if self._shard_with_turn == shard:
+                self._shard_with_turn = None
             if self._waiting:
                 self.changed.notify_all()
             if entry and wants_more:

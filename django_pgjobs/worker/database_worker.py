@@ -98,7 +98,7 @@ class DatabaseWorker:
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         #: The attempts that were waiting for their write at the last ``free_slots_of_unwritten``.
-        self._ended: set[Attempt] = set()
+        self._unwritten_at_last_call: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.round_robin.changed)
         worker.in_flight.append(self.in_flight)
         self._excluded_queues = find_excluded_queues(worker.options, registry)
@@ -131,9 +131,9 @@ class DatabaseWorker:
         Otherwise one shard's outage would fill the pools and starve all other shards.
         """
         ended = {attempt for attempt in self.in_flight.all() if attempt.has_ended}
-        if unwritten := ended & self._ended:
+        if unwritten := ended & self._unwritten_at_last_call:
             self.in_flight.free_slots(unwritten)
-        self._ended = ended
+        self._unwritten_at_last_call = ended
 
     def _new_order(self, registry: Registry) -> QueueOrder:
         options = self._worker.options
@@ -155,6 +155,7 @@ class DatabaseWorker:
         )
 
     def _new_sink(self) -> OutputSink:
+        """Return what stores the text that handlers write for users."""
         return self.finisher.output
 
     def _new_heartbeat(self) -> Heartbeat:

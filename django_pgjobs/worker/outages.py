@@ -1,4 +1,4 @@
-"""Database outages: how long to back off, and what to log."""
+"""Database outages: how long to back off, what to log, and how to tell one from a bad row."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class PoisonRowDetector:
 
     A *strike* is a write that has ended its connection. After one, each retry first calls
     ``control``, which makes the same write with no rows. If that fails too, it is an outage, and
-    the count starts over. After ``_MAX_STRIKES`` strikes in a row, the rows are to blame.
+    the count goes back to one. After ``_MAX_STRIKES`` strikes in a row, the rows are to blame.
     """
 
     session: Session
@@ -82,10 +82,14 @@ class PoisonRowDetector:
         # A failure to connect keeps the count, because the rows may have crashed the server.
         connection = self.session.connection
         strikes = self._strikes
-        # If the control raises, the count stays at 1, so that the next try calls it again.
         if strikes:
-            self._strikes = 1
-            self.control(connection)
+            try:
+                self.control(connection)
+            except BaseException:
+                # It is an outage. Keep one strike, so that the next try calls the control again.
+                self._strikes = 1
+                raise
+        # Any result but another strike ends the series.
         self._strikes = 0
         try:
             yield

@@ -28,17 +28,25 @@ _threads: Final[dict[int, Thread]] = {}
 
 
 def start_hooks(**signal_arguments: object) -> Thread | None:
-    """Return the thread that is calling the pending hooks, or None if there are none."""
+    """Start calling the pending ``on_process_start`` hooks, unless a thread already is.
+
+    Return that thread, or None if no hook is pending. The arguments are ignored, so that this can
+    be a signal receiver.
+    """
     if not pending_hooks():
         return None
     thread = _threads.get(os.getpid())
     if thread is None or not thread.is_alive():
-        thread = _threads[os.getpid()] = Thread(target=_call, name="pgjobs-hooks", daemon=True)
+        thread = _threads[os.getpid()] = Thread(
+            target=_call_pending_hooks, name="pgjobs-hooks", daemon=True
+        )
         thread.start()
     return thread
 
 
-def prepare_process(is_stopped: Callable[[], bool] = bool, timeout: float = _TIMEOUT) -> bool:
+def prepare_process(
+    is_stopped: Callable[[], bool] = lambda: False, timeout: float = _TIMEOUT
+) -> bool:
     """Wait for the pending hooks, and return whether this process may run jobs."""
     if (thread := start_hooks()) is None:
         return True
@@ -52,7 +60,7 @@ def prepare_process(is_stopped: Callable[[], bool] = bool, timeout: float = _TIM
     return not pending_hooks()
 
 
-def _call() -> None:
+def _call_pending_hooks() -> None:
     try:
         apply_script_prefix()
         call_hooks()

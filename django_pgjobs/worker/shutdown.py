@@ -19,7 +19,7 @@ from time import monotonic, sleep
 from typing import Final
 
 from ..store.outages import LONGEST_OUTAGE
-from .attempts import Attempt, list_jobs
+from .attempts import Attempt, format_jobs
 from .database_worker import DatabaseWorker
 from .extensions import WorkerExtension
 from .isolation import ExclusiveHandlers
@@ -103,7 +103,7 @@ class Shutdown:
         # Log this last, because a blocked log must not keep the jobs from being requeued.
         if unfinished:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
-            log_in_thread(logging.INFO, message, len(unfinished), list_jobs(unfinished))
+            log_in_thread(logging.INFO, message, len(unfinished), format_jobs(unfinished))
 
     def _in_flight(self) -> list[Attempt]:
         return [
@@ -116,7 +116,7 @@ class Shutdown:
         if running := [attempt for attempt in self._in_flight() if not attempt.has_ended]:
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
             seconds = seconds_until(deadline)
-            log_in_thread(logging.INFO, message, seconds, len(running), list_jobs(running))
+            log_in_thread(logging.INFO, message, seconds, len(running), format_jobs(running))
         for database_worker in self.database_workers:
             database_worker.stop_listening()
             database_worker.in_flight.wait_until_none(timeout=seconds_until(deadline))
@@ -134,7 +134,9 @@ class Shutdown:
 
         if once_only := find_once_only():
             message = "waiting up to %.0f s for jobs that can't run again (Ctrl-C kills them): %s"
-            log_in_thread(logging.WARNING, message, seconds_until(deadline), list_jobs(once_only))
+            log_in_thread(
+                logging.WARNING, message, seconds_until(deadline), format_jobs(once_only)
+            )
         while find_once_only():
             sleep(_RECHECK_ONCE_ONLY_EVERY)
 
@@ -143,7 +145,7 @@ class Shutdown:
         deadline = monotonic() + LONGEST_OUTAGE
         if unrecorded := [attempt for attempt in self._in_flight() if not attempt.is_requeued]:
             message = "waiting for the database, to record outcomes: jobs=%s %s"
-            log_in_thread(logging.WARNING, message, len(unrecorded), list_jobs(unrecorded))
+            log_in_thread(logging.WARNING, message, len(unrecorded), format_jobs(unrecorded))
         self.is_waiting_for_database = True
         while seconds_until(deadline) and set(unrecorded).intersection(self._in_flight()):
             with suppress(Empty):

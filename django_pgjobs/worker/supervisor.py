@@ -77,9 +77,9 @@ class Supervisor:
         # Exited workers and signal numbers. put() is reentrant, so a signal handler can call it.
         self._events: SimpleQueue[WorkerProcess | int] = SimpleQueue()
 
-    def stop(self, number: int) -> None:
-        """Stop on signal ``number``. A second call kills the workers. Safe in a signal handler."""
-        self._events.put(number)
+    def stop(self, signal_number: int) -> None:
+        """Stop because of a signal. A second call kills the workers. Safe in a signal handler."""
+        self._events.put(signal_number)
 
     def run(self) -> int:
         """Keep the workers running until ``stop`` is called, then stop them.
@@ -189,9 +189,11 @@ class Supervisor:
         while self._running:
             event = self._next_event(deadline)
             if isinstance(event, WorkerProcess):
-                if self._reap(event) and not exit_code:
+                has_failed = self._reap(event) != 0
+                if has_failed and not exit_code:
                     exit_code = 1
                 continue
+            # The event is a second signal's number, or None at the timeout.
             for process in self._running.values():
                 process.popen.kill()
             if event is None:

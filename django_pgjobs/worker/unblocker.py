@@ -169,6 +169,7 @@ class StrayFinder:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
+        #: The gate after which the next scan starts. The prefix sorts before every limit's gate.
         self._after = LIMIT
         self._due_at = 0.0
 

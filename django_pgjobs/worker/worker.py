@@ -34,7 +34,7 @@ from ..sentry import require_scrubbing
 from ..store.claim import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
-from .attempts import Attempt, list_jobs
+from .attempts import Attempt, format_jobs
 from .burst import report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, ShardRoundRobin
 from .database_worker import DatabaseWorker, SharedParts
@@ -59,7 +59,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 #: Seconds that running jobs get to finish before a worker with stuck threads begins to stop.
 _RESTART_WITHIN: Final = 600.0
 
-#: A job that takes this many seconds counts for ``has_long_jobs``.
+#: A job that takes this many seconds is *long*: other jobs shouldn't have to wait for its end.
 _LONG_JOB: Final = 15.0
 
 #: Seconds between checks of an empty shard while --until-empty waits for the other shards.
@@ -175,7 +175,7 @@ class Worker:
         )
 
     def _may_start(self, timeout: float) -> bool:
-        """Return whether a pool may start a handler. See finish/reports.py for why it may not."""
+        """Return whether a handler may start. It may not while unlogged jobs hold much memory."""
         for database_worker in self._database_workers:
             if not database_worker.finisher.reports.wait_for_room(timeout):
                 return self._stopping.is_set()
@@ -298,8 +298,8 @@ class Worker:
     def _watch_until_exit_reason(self) -> ExitReason:
         """Watch the worker's own threads until there is a reason to stop."""
         # A healthy thread waits for at most one server response at a time.
-        statement = self._settings.statement_timeout * RESPONSE_FACTOR
-        limit = self._settings.lease_duration + 2 * statement
+        longest_response = self._settings.statement_timeout * RESPONSE_FACTOR
+        limit = self._settings.lease_duration + 2 * longest_response
         # The listener is not watched: without it, polling still finds the jobs.
         threads = [
             thread
@@ -356,12 +356,13 @@ class Worker:
                 return
             self._restart_by = monotonic() + _RESTART_WITHIN
             self._update_draining()
-        for attempt in (unfinished := self._unfinished()):
+        unfinished = self._unfinished()
+        for attempt in unfinished:
             attempt.is_withdrawn = True
         self._wake_claimers()
         message = "too many threads are stuck, restarting within %.0f s, after these: jobs=%s %s"
         log_in_thread(
-            logging.ERROR, message, _RESTART_WITHIN, len(unfinished), list_jobs(unfinished)
+            logging.ERROR, message, _RESTART_WITHIN, len(unfinished), format_jobs(unfinished)
         )
 
     def _is_restart_due(self) -> bool:

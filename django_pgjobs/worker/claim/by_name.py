@@ -13,6 +13,9 @@ three kinds of claim, and shares.py chooses the jobs:
 - A claim *in order* takes the most urgent jobs of one pool. It serves a queue that the ordinary
   claim skips because another of its pools is full.
 
+The claimer calls ``wait_for`` whenever it waits, which makes the searches, and ``claim`` before
+each ordinary claim. Between searches, the old list only serves to decide whether to list again.
+
 A full pool is *stalled* if no job has started or ended in it for a moment. A *crowd* is more than
 ``CROWD`` waiting tenants. A ``Pick`` tells the claim statement how many jobs to take for a tenant,
 and with which names. See docs/internals/claiming.md.
@@ -96,14 +99,15 @@ class ByNameClaimer:
     queue_shares: QueueShares
     #: When the next search is due. It is infinite while the worker isn't searching.
     _search_at: float = inf
-    #: When the slots may next be shared by name in a backlog that has a crowd.
+    #: When a crowd's slots may next be shared by name. The ordinary claim serves a crowd better,
+    #: so each sharing makes this infinite, and a claim in order resets it to the next search.
     _share_crowd_at: float = 0.0
     #: For each queue, the tenant after which its next list starts.
     _after_tenants: dict[str, int] = field(default_factory=dict)
     #: The last list, by pool and queue. Once used, it only tells whether a new one is worthwhile.
     _next_jobs_by_pool: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
     #: Whether the last search has led to a plan that ``claim`` hasn't acted on yet.
-    _has_fresh_list: bool = False
+    _search_has_plan: bool = False
     #: The queue, tenant and name of each job that was claimed in vain since a job last started,
     #: because it was locked or was blocked at a gate. Plans leave these out.
     failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
@@ -113,9 +117,9 @@ class ByNameClaimer:
     _has_claimed: bool = False
 
     def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
-        """Start searching, or stop once the worker has caught up."""
+        """After an ordinary claim, start searching, or stop if the worker has caught up."""
         self.failed_picks.clear()
-        if has_left_jobs or self._is_full():
+        if has_left_jobs or self._has_full_queue():
             self._start_searching()
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
         else:
@@ -134,15 +138,18 @@ class ByNameClaimer:
         """Wait like ``AttemptsInFlight.wait_for``, and make the searches that become due."""
         in_flight = self.context.in_flight
         until = monotonic() + timeout
-        if self._is_full():
+        if self._has_full_queue():
             self._start_searching()
         while self._search_at < until:
-            # A search stays due while no pool has room for what it might find.
             if self._could_take_a_job():
                 pause = max(0.0, self._search_at - monotonic())
             else:
+                # The search stays due until a pool has room for what it might find. Don't spin.
                 pause = SEARCH_EVERY
-            if pause >= timeout or not in_flight.times_out(condition, timeout=pause):
+            if pause >= timeout:
+                break
+            if not in_flight.times_out(condition, timeout=pause):
+                # The condition holds, or the claimer was woken.
                 break
             self._search_if_due()
             timeout = max(0.0, until - monotonic())
@@ -157,21 +164,20 @@ class ByNameClaimer:
         context = self.context
         order = self.context.order
         self._search_if_due()
-        is_list_fresh = self._has_fresh_list
-        self._has_fresh_list = False
-        if not is_list_fresh:
+        follows_search = self._search_has_plan
+        self._search_has_plan = False
+        if not follows_search:
             # Between searches, query only if the old list suggests that a claim is worthwhile.
             if not self._next_jobs_by_pool:
                 return [], None
-            if self._plan(is_list_fresh=False, ignores_caps=has_freed_cap) is None:
+            if self._plan(follows_search=False, ignores_caps=has_freed_cap) is None:
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
             # A worker with many queues first asks which of them have jobs.
-            self._list_next_jobs(
-                self.poller.list_pending() if order.has_many_queues else order.names
-            )
+            queues = self.poller.list_pending() if order.has_many_queues else order.names
+            self._list_next_jobs(queues)
         for _ in range(_MAX_TRIES):
-            if not (plan := self._plan(is_list_fresh=is_list_fresh)):
+            if not (plan := self._plan(follows_search=follows_search)):
                 return [], None
             queue = plan.backlog.queue
             picks = self._choose_picks(plan)
@@ -194,6 +200,7 @@ class ByNameClaimer:
                 # A listed job's ``room`` is how many more its tenant's cap allows, or None.
                 capped = {job.tenant_id for job in plan.backlog.jobs if job.room is not None}
                 return mark_capped_jobs(jobs, capped), plan.express_pool
+        # Every try was empty, so don't wake the claimer for this list again.
         self.is_ready = lambda: False
         return [], None
 
@@ -205,7 +212,7 @@ class ByNameClaimer:
     def _start_searching(self) -> None:
         """Schedule a first search, unless a claim by name could never help this worker."""
         # It helps if FAIR_NAMES shares the slots among names, or if jobs use several pools.
-        has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
+        has_choice = self.context.settings.fair_names or len(self.context.capacity.used_pools) > 1
         if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
 
@@ -215,7 +222,7 @@ class ByNameClaimer:
         self.is_ready = lambda: False
         self._has_claimed = False
 
-    def _is_full(self) -> bool:
+    def _has_full_queue(self) -> bool:
         """Return whether any of the worker's queues has no free slot."""
         served = self.context.order.served
         return self.context.capacity.with_free_slots(served) != served
@@ -224,9 +231,9 @@ class ByNameClaimer:
         """Return whether the pools could take a job that a search might find."""
         capacity = self.context.capacity
         served = self.context.order.served
-        has_room = any(map(capacity.room_in, capacity.used))
+        has_room = any(map(capacity.room_in, capacity.used_pools))
         if self.context.settings.fair_names:
-            return has_room or any(map(capacity.find_express_pool, capacity.used))
+            return has_room or any(map(capacity.find_express_pool, capacity.used_pools))
         # Without FAIR_NAMES, only a queue that the ordinary claim skips needs a claim by name.
         return has_room and capacity.with_room(served) != served
 
@@ -241,12 +248,14 @@ class ByNameClaimer:
         queues = self.poller.list_pending()
         self._list_next_jobs(queues)
         longest = context.settings.poll_interval.total_seconds()
-        # Search less often if the query is slow, or if the server is far away
-        # (``stretch_for_latency``).
+        # Search less often if the query is slow, or if the server is far away.
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch_for_latency(SEARCH_EVERY))
-        self._search_at = monotonic() + pause if queues or self._is_full() else inf
-        self._has_fresh_list = self._plan(is_list_fresh=True) is not None
+        if queues or self._has_full_queue():
+            self._search_at = monotonic() + pause
+        else:
+            self._search_at = inf
+        self._search_has_plan = self._plan(follows_search=True) is not None
 
     def _list_next_jobs(self, queues: list[str]) -> None:
         """Fill ``_next_jobs_by_pool`` from these queues, for a limited number of tenants."""
@@ -273,28 +282,33 @@ class ByNameClaimer:
     def _advance_tenant_cursors(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
         served = self.context.order.served
-        pools = self._next_jobs_by_pool.values()
+        pool_lists = self._next_jobs_by_pool.values()
         self._after_tenants = {
             queue: after for queue, after in self._after_tenants.items() if queue in served
         }
-        for queue in set[str]().union(*pools):
+        listed_queues = {queue for by_queue in pool_lists for queue in by_queue}
+        for queue in listed_queues:
             after = self._after_tenants.get(queue, -1)
-            tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
+            tenants = {job.tenant_id for by_queue in pool_lists for job in by_queue.get(queue, ())}
             # The statement reads upward from ``after``, and then from the lowest ID again.
             in_read_order = sorted((tenant <= after, tenant) for tenant in tenants)
             _, last_tenant = in_read_order[:MAX_TENANTS][-1]
             self._after_tenants[queue] = last_tenant
 
-    def _plan(self, *, is_list_fresh: bool, ignores_caps: bool = False) -> _Plan | None:
-        """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
+    def _plan(self, *, follows_search: bool, ignores_caps: bool = False) -> _Plan | None:
+        """Choose the next claim from the last list, or None to leave it to the ordinary claim.
+
+        Also set ``is_ready``. ``follows_search`` is True for the first claim after a search.
+        """
         capacity = self.context.capacity
         in_flight = self.context.in_flight
+        # Shuffle the pools, so that none always goes first.
         pools = self._random.sample(list(self._next_jobs_by_pool), len(self._next_jobs_by_pool))
         backlogs = {pool: self._build_backlogs(pool, ignores_caps=ignores_caps) for pool in pools}
         full_pools = [pool for pool in pools if not capacity.room_in(pool)]
         plan = None
         for pool in pools:
-            plan = self._plan_express(backlogs[pool], is_list_fresh=is_list_fresh)
+            plan = self._plan_express(backlogs[pool], follows_search=follows_search)
             if plan:
                 break
         if plan is None:
@@ -338,46 +352,45 @@ class ByNameClaimer:
                 backlogs.append(_Backlog(pool, queue, jobs, candidates))
         return backlogs
 
-    def _plan_express(self, backlogs: list[_Backlog], *, is_list_fresh: bool) -> _Plan | None:
-        """Plan an express claim: one job for a full pool.
-
-        The job's name must hold no slot, and must not be known to be slow. If no name qualifies, a
-        tenant that holds no thread may get a spare thread.
-
-        A pool that isn't stalled will soon have room anyway. So it gets only one express job for
-        each search, and none whose name has never run.
-        """
-        capacity = self.context.capacity
+    def _plan_express(self, backlogs: list[_Backlog], *, follows_search: bool) -> _Plan | None:
+        """Plan an express claim, of one job for the pool of these backlogs, if that is full."""
         eligible = backlogs[:1] if self.context.order.is_strict else backlogs
         for backlog in eligible:
-            pool_to_use = capacity.find_express_pool(backlog.pool)
-            load = capacity.loads[backlog.pool]
-            if pool_to_use is None or not (is_list_fresh or load.is_stalled):
+            express_pool = self.context.capacity.find_express_pool(backlog.pool)
+            if express_pool is None:
                 return None
-            without_slot = [
-                job
-                for job in backlog.candidates
-                if not load.names[job.job_name]
-                and not capacity.loads[pool_to_use].names[job.job_name]
-            ]
-            # A name that has never run is assumed to be fast only if the pool is stalled.
-            unknown = 0.0 if load.is_stalled else inf
-            jobs = [
-                job
-                for job in without_slot
-                if load.times.average_seconds(job.job_name, unknown) < SLOW
-            ]
-            if not jobs and pool_to_use == SPARE:
-                jobs = self._find_jobs_of_threadless_tenants(backlog)
-            # Outside a spare thread, the job overtakes the prefetched ones, so its priority must
-            # be at least theirs.
-            if jobs and pool_to_use != SPARE:
-                lowest_priority = self._find_priority_to_go_first(backlog)
-                jobs = [job for job in jobs if job.priority >= lowest_priority]
-            if jobs:
+            # A pool that isn't stalled will soon have room anyway, so it gets one job per search.
+            if not (follows_search or self.context.capacity.loads[backlog.pool].is_stalled):
+                return None
+            if jobs := self._find_express_jobs(backlog, express_pool):
                 narrowed = backlog._replace(candidates=jobs)
-                return _Plan(narrowed, shares_slots=True, express_pool=pool_to_use)
+                return _Plan(narrowed, shares_slots=True, express_pool=express_pool)
         return None
+
+    def _find_express_jobs(self, backlog: _Backlog, express_pool: str) -> list[NextJob]:
+        """Return the candidates whose name holds no slot, and isn't known to be slow.
+
+        If there are none, a tenant that holds no thread may get a spare thread instead.
+        """
+        loads = self.context.capacity.loads
+        load = loads[backlog.pool]
+        without_slot = [
+            job
+            for job in backlog.candidates
+            if not load.names[job.job_name] and not loads[express_pool].names[job.job_name]
+        ]
+        # A name that has never run is assumed to be fast only if the pool is stalled.
+        unknown = 0.0 if load.is_stalled else inf
+        jobs = [
+            job for job in without_slot if load.times.average_seconds(job.job_name, unknown) < SLOW
+        ]
+        if not jobs:
+            return self._find_jobs_of_threadless_tenants(backlog) if express_pool == SPARE else []
+        if express_pool == SPARE:
+            return jobs
+        # The job overtakes the prefetched ones, so its priority must be at least theirs.
+        lowest_priority = self._find_priority_to_go_first(backlog)
+        return [job for job in jobs if job.priority >= lowest_priority]
 
     def _find_jobs_of_threadless_tenants(self, backlog: _Backlog) -> list[NextJob]:
         """Return the next jobs of the tenants that hold no thread, if one may take a spare."""
@@ -421,26 +434,24 @@ class ByNameClaimer:
         """
         if not backlogs:
             return None
-        # Slots can be shared by name where some tenant has candidates with several names. In a
-        # crowd, that also has to wait for _share_crowd_at.
-        shareable = []
-        for backlog in backlogs:
-            tenants = {job.tenant_id for job in backlog.candidates}
-            has_several_names = len(backlog.candidates) > len(tenants)
-            if has_several_names and (
-                monotonic() >= self._share_crowd_at or not backlog.is_crowded
-            ):
-                shareable.append(backlog)
+        shareable = [backlog for backlog in backlogs if self._can_share_slots(backlog)]
         first = backlogs[0]
         if first in shareable:
             return _Plan(first, shares_slots=True)
-        # The ordinary claim skips a queue if another of its pools is full. Then claim from all
-        # backlogs by name. Otherwise the other backlogs would lose their turns.
+        # A claim by name must serve a queue that the ordinary claim skips, because another of its
+        # pools is full. It then serves all backlogs in turn, or the others would lose their turns.
         skips_a_queue = not all(self.context.capacity.room(backlog.queue) for backlog in backlogs)
         # Do the same if a later backlog is shareable, but leave a crowd to the ordinary claim.
         if skips_a_queue or (shareable and not first.is_crowded):
             return _Plan(first, shares_slots=False)
         return None
+
+    def _can_share_slots(self, backlog: _Backlog) -> bool:
+        """Return whether a tenant has candidates of several names, and they may share now."""
+        tenants = {job.tenant_id for job in backlog.candidates}
+        if len(backlog.candidates) <= len(tenants):
+            return False
+        return monotonic() >= self._share_crowd_at or not backlog.is_crowded
 
     def _choose_picks(self, plan: _Plan) -> list[Pick]:
         """Return how many jobs to claim for each tenant, and with which names."""

@@ -32,8 +32,8 @@ class IdlePools:
         # Ignore no pool in a worker with one thread, which keeps the order of jobs across pools.
         # Nor without prefetching, where every claimed job needs a free slot.
         if context.options.concurrency > 1 and context.settings.prefetch:
-            idle = {pool for pool in capacity.used if capacity.loads[pool].is_idle}
-            self._ignored = set() if idle == capacity.used else idle
+            idle = {pool for pool in capacity.used_pools if capacity.loads[pool].is_idle}
+            self._ignored = set() if idle == capacity.used_pools else idle
             capacity.idle_pools = self._ignored
 
     def after_claim(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:

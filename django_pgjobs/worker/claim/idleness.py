@@ -152,6 +152,7 @@ class Sleeper(IdleBackoff):
         super().__init__(context.settings.poll_interval, listens=context.settings.listen)
         self._context = context
         self._by_name = by_name
+        #: The queues that had no free slot when the last claim started.
         self._skipped: frozenset[str] = frozenset()
 
     def before_claim(self) -> None:
@@ -208,5 +209,5 @@ class Sleeper(IdleBackoff):
     def _mark(self, queues: frozenset[str]) -> None:
         connection = self._context.session.connection
         worker_id = self._context.worker_id
-        is_listed = mark_idle(connection, worker_id=worker_id, queues=queues)
-        self.note_marked(queues if is_listed else frozenset())
+        can_be_woken = mark_idle(connection, worker_id=worker_id, queues=queues)
+        self.note_marked(queues if can_be_woken else frozenset())

@@ -1,9 +1,17 @@
 """Queue order: choose the next queue by weight (stride scheduling) or by strict priority.
 
-A claim that finds nothing still costs a round trip, so the order also remembers which queues were
-recently empty, and tries those last. The queue that the claimer was just woken for is *preferred*:
-it is tried first. A worker with many queues doesn't try each. It first asks the database for a
-list of those that have jobs.
+With ``--queues mail=3,bulk=1`` and a backlog in both, mail gets three jobs for each one of bulk.
+Before a claim, ``TenantWalker`` asks for the ``candidates`` and tries them in that order. It then
+calls ``charge`` for the queue that had jobs, and ``note_empty`` for those that had none.
+
+A claim that finds nothing still costs a round trip. So the weights are only the starting point:
+
+- The queue that the claimer was just woken for is *preferred*: it is tried first.
+- A queue is *refilled* if it is known to have got new jobs. It comes next, if the claimer has just
+  woken up and so knows of all such queues (``knows_ready_queues``).
+- Queues that were recently empty are tried last.
+- A worker with many queues doesn't try each. It first *lists* those that have jobs, with one
+  statement, and then only those are *active*.
 """
 
 from __future__ import annotations
@@ -34,45 +42,48 @@ class QueueOrder:
     claimed from it, and the queue that is furthest behind goes first. A queue earns no credit
     while it is empty. See Waldspurger and Weihl, "Stride Scheduling: Deterministic
     Proportional-Share Resource Management", MIT, 1995.
-
-    Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
-    A claimer that has just woken up knows which queues have got jobs, and says so with
-    ``knows_ready_queues``. The ``refilled`` queues are then tried first.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
         self._weights = dict(weights)
         self.served = frozenset(self._weights)
-        #: The queues that may have jobs. Only these are tried.
-        self.active = set(self._weights)
-        #: Until when the last list of the queues that have jobs counts as current.
-        self._listed_until = 0.0
-        #: Each queue's index in the order of ``weights``, which breaks ties.
-        self._indexes_as_given = {queue: rank for rank, queue in enumerate(self._weights)}
         self.is_strict = is_strict
         #: Whether the queue whose next job has the highest priority goes before all others.
         self.compares_priorities = False
+        #: When each queue that was discovered after startup (``add``) last had jobs.
+        self._last_had_jobs: dict[str, float] = {}
+
+        # Whose turn it is.
         #: How much each queue has been served, in jobs per unit of weight. The lowest goes first.
         self._positions = dict.fromkeys(self._weights, 0.0)
-        #: Until when each queue is assumed to be empty, and so is tried last.
-        self._empty_until = dict.fromkeys(self._weights, 0.0)
-        self.empty_for = EMPTY_FOR
         #: The highest position from which a queue has been served. New and lagging queues go on
         #: from here.
         self._virtual_time = 0.0
-        #: When each queue that was discovered after startup (``add``) last had jobs.
-        self._last_had_jobs: dict[str, float] = {}
-        #: The queues that the claimer was woken for since the last claim. See ``prefer``.
-        self.woken: set[str] = set()
-        self._preferred: str | None = None
-        self._last_claim_was_preferred = False
+        #: Each queue's index in the order of ``weights``, which breaks ties.
+        self._indexes_as_given = {queue: index for index, queue in enumerate(self._weights)}
+        #: The queues that already hold their share of the slots, and so come last. Each maps to
+        #: the slots per unit of weight that it would hold with one more job. See queue_shares.py.
+        self.at_fair_share: dict[str, float] = {}
+
+        # Which queues have jobs.
+        #: The queues that may have jobs: all of them, until ``note_listed``. Only these are tried.
+        self.active = set(self._weights)
+        #: Until when the last list of the queues that have jobs counts as current.
+        self._listed_until = 0.0
+        #: Until when each queue is assumed to be empty, and so is tried last.
+        self._empty_until = dict.fromkeys(self._weights, 0.0)
+        #: For how many seconds that is assumed. The claimer raises it for a distant server.
+        self.empty_for = EMPTY_FOR
         #: The queues that have got jobs since the claimer last slept, and aren't empty again.
         self.refilled: set[str] = set()
         #: The queues whose last claim found jobs, and may have left some.
         self.backlogged: set[str] = set()
-        #: The queues that already hold their share of the slots, and so come last. Each maps to
-        #: the slots per unit of weight that it would hold with one more job. See queue_shares.py.
-        self.at_fair_share: dict[str, float] = {}
+
+        # What other threads report through ``prefer``.
+        #: The queues that the claimer was woken for since the last claim.
+        self.woken: set[str] = set()
+        self._preferred: str | None = None
+        self._last_claim_was_preferred = False
 
     def weight_of(self, queue: str) -> int:
         """Return a queue's weight."""
@@ -98,8 +109,7 @@ class QueueOrder:
 
     def should_list(self, *, knows_ready_queues: bool) -> bool:
         """Return whether the next claim should start by listing the queues that have jobs."""
-        # A preferred queue goes first whatever the list says, so a woken worker need not wait.
-        # Nor need one that knows which queues have got new jobs (``knows_ready_queues``).
+        # A preferred or refilled queue goes first whatever the list says, so don't wait for one.
         has_preferred = self._preferred and not self._last_claim_was_preferred
         has_refilled = knows_ready_queues and self.refilled
         knows_first_queue = (has_preferred or has_refilled) and not self.is_strict
@@ -107,7 +117,8 @@ class QueueOrder:
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
-        # In strict order, skipping must not favor a later queue for longer than EMPTY_FOR.
+        # A queue may be skipped for a little longer than it is tried last. Not in strict order,
+        # where a later queue must not be favored for longer than EMPTY_FOR.
         extra_seconds = 0.0 if self.is_strict else EMPTY_FOR
         return monotonic() < self._empty_until[queue] + extra_seconds
 
@@ -118,7 +129,8 @@ class QueueOrder:
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())
-        # Both sorts are stable, and put False first.
+        # Sort by turn, but with the recently empty queues last. Sorts put False first, and keep
+        # the previous order otherwise.
         queues = sorted(self.rank(self.active), key=lambda queue: now < self._empty_until[queue])
         if self.is_strict:
             return queues
@@ -134,6 +146,7 @@ class QueueOrder:
 
     def rank(self, queues: Iterable[str]) -> list[str]:
         """Return those of ``queues`` that are served, in the order of their turns."""
+        # Queues below their share of the slots go first, then those that have been served least.
         return sorted(
             self.served.intersection(queues),
             key=lambda queue: (
@@ -192,8 +205,8 @@ class QueueOrder:
             if is_new or queue in self._last_had_jobs:
                 self._last_had_jobs[queue] = monotonic()
             if is_new:
-                last_rank = next(reversed(self._indexes_as_given.values()), -1)
-                self._indexes_as_given[queue] = last_rank + 1
+                last_index = next(reversed(self._indexes_as_given.values()), -1)
+                self._indexes_as_given[queue] = last_index + 1
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
                 self.note_refilled(queue)
@@ -201,11 +214,13 @@ class QueueOrder:
             self.served = frozenset(self._weights)
 
     def forget_unused(self, in_flight: Callable[[], Collection[str]]) -> None:
-        """Stop serving the added queues that have long been empty, except those ``in_flight``."""
-        oldest = sorted(self._last_had_jobs, key=self._last_had_jobs.__getitem__)[:-KEPT_QUEUES]
-        unused = {
-            queue for queue in oldest if monotonic() - self._last_had_jobs[queue] >= FORGET_AFTER
-        }
+        """Stop serving the added queues that have long been empty, but keep the most recent ones.
+
+        ``in_flight`` returns the queues that have jobs in flight, which are kept too.
+        """
+        last_had_jobs = self._last_had_jobs
+        oldest = sorted(last_had_jobs, key=last_had_jobs.__getitem__)[:-KEPT_QUEUES]
+        unused = {queue for queue in oldest if monotonic() - last_had_jobs[queue] >= FORGET_AFTER}
         if unused:
             for queue in unused.difference(in_flight()):
                 del self._weights[queue]
@@ -218,8 +233,8 @@ class QueueOrder:
 
     def replace(self, queues: Collection[str]) -> None:
         """Serve only these queues, with equal weights. A claim in another thread may go on."""
-        for rank, queue in enumerate(queues):
-            self._indexes_as_given[queue] = rank
+        for index, queue in enumerate(queues):
+            self._indexes_as_given[queue] = index
             self._positions.setdefault(queue, self._virtual_time)
             self._empty_until[queue] = 0.0
         self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)

@@ -1,4 +1,4 @@
-"""Who gets a pool's slots. Pure functions, which change nothing and read no clock.
+"""Divide a pool's slots among tenants and job names, for by_name.py. These are pure functions.
 
 **A free slot goes to the job name that holds the fewest.** On a tie it goes to the name whose turn
 is next, and then to the oldest job. The tenants' weights and the priorities come before that.
@@ -100,19 +100,18 @@ def share_in_order(
 def _compute_tenant_needs(
     next_jobs: Sequence[NextJob],
     in_flight: JobsInFlight,
-    more: int,
-    per_unit: Callable[[str], float],
+    new_units: int,
+    jobs_per_unit: Callable[[str], float],
 ) -> dict[int, float]:
     """Return how far each tenant is below its fair share, computed as claim_jobs.sql does.
 
-    Args:
-        more: How many slots or jobs are about to be handed out.
-        per_unit: Returns how many jobs of a name count as one of those.
+    The caller chooses the unit, which is a slot or a job. ``new_units`` are about to be handed
+    out, and ``jobs_per_unit`` returns how many jobs of a name count as one.
     """
     weights = {job.tenant_id: job.weight for job in next_jobs}
     used: defaultdict[int, float] = defaultdict(float)
     for (tenant, name), jobs in in_flight.items():
-        used[tenant] += jobs / per_unit(name)
-    total = sum(used[tenant] for tenant in weights) + more
+        used[tenant] += jobs / jobs_per_unit(name)
+    total = sum(used[tenant] for tenant in weights) + new_units
     per_weight = total / sum(weights.values())
     return {tenant: max(0.0, per_weight * weights[tenant] - used[tenant]) for tenant in weights}

@@ -4,11 +4,16 @@ A queue's tenants form a ring, ordered by ID. One claim *walks* a bounded part o
 *round* is as many walks as it takes to pass every tenant. store/claim_jobs.sql computes the
 shares but is stateless, so this module keeps the position and the rounding offset between claims.
 
-A tenant's *share* of a claim follows its weight, and is rarely a whole number of jobs. The
-*offset* decides which shares are rounded up. It changes between claims, so that rounding favors no
-tenant over time. If a claim is full before its last tenant has got its whole share, the rest is
-the *carry*, and the next claim starts with that tenant. A walk is *truncated* if there may be more
-tenants than it has read. The *site* is tenant 0: the jobs without a tenant.
+If only one tenant has jobs, as on a site without tenants, a cheaper statement claims them: see
+``_claim_once``. Otherwise these terms apply:
+
+- A walk is *truncated* if there may be more tenants than it has read.
+- A tenant's *share* of a claim follows its weight, and is rarely a whole number of jobs. Three
+  equal tenants each get 3.33 of 10 slots, so one of them must get 4. The *offset* decides which.
+  It changes between claims, so that rounding favors no tenant over time.
+- If a claim is full before its last tenant has got its whole share, the rest is the *carry*, and
+  the next claim starts with that tenant.
+- The *site* is tenant 0: the jobs without a tenant.
 
 See docs/internals/claiming.md.
 """
@@ -35,6 +40,7 @@ from .queue_order import QueueOrder
 
 #: Tenant IDs are bigints, and the walk wraps around from the highest to the lowest.
 _LOWEST_TENANT: Final = -(2**63)
+_HIGHEST_TENANT: Final = 2**63 - 1
 _RING_SIZE: Final = 2**64
 
 #: The step by which the offset advances. Multiples of the golden ratio fill [0, 1) more evenly
@@ -44,8 +50,8 @@ _OFFSET_STEP: Final = (5**0.5 - 1) / 2
 #: The most walks in a round that finds no job, so that the other queues get their turn.
 _MAX_WALKS: Final = 50
 
-#: Slow jobs aren't prefetched, so a claim of at most this size may be for long jobs. It takes the
-#: single-tenant fast path only if no other tenant has work, which would wait for those jobs.
+#: A claim of at most this size may be for long jobs, because those aren't prefetched. Another
+#: tenant would then wait long, so the single-tenant statement must first check that there is none.
 _SMALL_CLAIM: Final = 16
 
 
@@ -61,7 +67,7 @@ class TenantWalk:
         sole_tenant: The only tenant with work, if there is just one.
         is_drained: The last claim left no pending job, not even a locked one.
         has_caps: Some tenant with work has a cap.
-        has_full_round: ``mean_weight`` covers a full round.
+        has_full_round: The first round has ended, so ``mean_weight`` covers all tenants.
         jobs_since_site_turn: How many jobs a crowd of tenants has got. See site_share.py.
         last_crowd_job_name: The name of the latest of them.
         site_empty_until: The site had no job, and gets no turn before this time.
@@ -76,8 +82,7 @@ class TenantWalk:
     has_caps: bool = False
     #: How many tenant IDs the current round has passed. It ends when that is all of them.
     _ids_passed: int = 0
-    #: The sum of the mean weights that this round's walks have seen, and the number of those
-    #: walks.
+    #: The sum of the mean weights that this round's walks have seen, and how many walks that is.
     _weight_sum: float = 0.0
     _walk_count: int = 0
     has_full_round: bool = False
@@ -90,10 +95,13 @@ class TenantWalk:
         start = self.after_tenant
         # A tenant that yielded no job has nothing to carry over.
         self.carry = claim.carry if claim.jobs else 0
-        # With a carry, stop one ID before the last tenant, so that the next walk includes it
-        # again.
-        before_last = (claim.last_tenant - 1 - _LOWEST_TENANT) % _RING_SIZE + _LOWEST_TENANT
-        self.after_tenant = before_last if self.carry else claim.last_tenant
+        if not self.carry:
+            self.after_tenant = claim.last_tenant
+        elif claim.last_tenant == _LOWEST_TENANT:
+            self.after_tenant = _HIGHEST_TENANT
+        else:
+            # Stop one ID before the last tenant, so that the next walk includes it again.
+            self.after_tenant = claim.last_tenant - 1
         self.sole_tenant = claim.sole_tenant
         self.is_drained = claim.is_drained
         self.has_caps = bool(claim.capped)
@@ -105,14 +113,15 @@ class TenantWalk:
             # to the offset rounds the next shares as if a single claim had seen all tenants.
             self.offset = (self.offset + max(0.0, claim.reach)) % 1.0
             distance = (self.after_tenant - start) % _RING_SIZE
-            # A walk that ends where it started, without a carry, has gone all the way around.
-            self._ids_passed += distance if distance or self.carry else _RING_SIZE
+            if distance == 0 and not self.carry:
+                # The walk has ended where it started, so it has gone all the way around.
+                distance = _RING_SIZE
+            self._ids_passed += distance
         else:
             self.offset = (self.offset + _OFFSET_STEP) % 1.0
         ends_round = self._ids_passed >= _RING_SIZE
-        # Update the mean weight only between rounds, once the first round is complete. Otherwise a
-        # tenant whose neighbors have low weights would get more than one whose neighbors have high
-        # ones.
+        # After the first round, update the mean weight only between rounds. Otherwise a tenant
+        # would get more if its neighbors in the ring have low weights.
         if self._walk_count and (ends_round or not self.has_full_round):
             self.mean_weight = self._weight_sum / self._walk_count
             self.has_full_round = ends_round
@@ -154,10 +163,12 @@ class TenantWalker:
         """Claim up to ``limit`` jobs, or ``room(queue)`` if less, from the first queue with any.
 
         The result is empty only if every queue with room is empty, paused, at its caps, or
-        skipped. Recently empty queues are skipped while ``needs_refill`` returns True, which means
-        that a capped tenant's job has ended and its next one should start without delay.
-        ``knows_ready_queues`` means that the caller knows which queues have got jobs: see
-        ``QueueOrder``.
+        skipped.
+
+        Args:
+            needs_refill: Returns whether a capped tenant's job has ended. Its next job should then
+                start without delay, so recently empty queues are skipped.
+            knows_ready_queues: The caller knows which queues have got jobs. Those are tried first.
         """
         is_woken = bool(self.order.woken)
         for queue in self._queues_to_try(
@@ -185,6 +196,11 @@ class TenantWalker:
         for queue in self.order.active & self.walks.keys():
             if self.walks[queue].has_caps:
                 self.order.note_refilled(queue)
+
+    def has_jobs_behind_caps(self) -> bool:
+        """Return whether the last claim of some queue met a capped tenant, and left jobs."""
+        walks = (self.walks[queue] for queue in self.order.active & self.walks.keys())
+        return any(walk.has_caps and not walk.is_drained for walk in walks)
 
     def _queues_to_try(
         self, connection: Executor, needs_refill: Callable[[], bool], *, knows_ready_queues: bool
@@ -219,7 +235,7 @@ class TenantWalker:
         if jobs := self.claim_for_site(queue, walk, limit):
             walk.is_drained = False
             return jobs
-        # In the second round, the first tenant may fill the whole claim.
+        # The second round ignores the weights: its first tenant may fill the whole claim.
         for takes_all in (False, True):
             distance = 0
             some_tenant_may_start = False
@@ -228,7 +244,8 @@ class TenantWalker:
                 claim = self._claim_once(connection, queue, limit, first_takes_all=takes_all)
                 if claim.jobs:
                     return claim.jobs
-                some_tenant_may_start = some_tenant_may_start or claim.has_room
+                if claim.has_room:
+                    some_tenant_may_start = True
                 ids_passed = (walk.after_tenant - start) % _RING_SIZE
                 # A walk that ends where it started has gone all the way around.
                 distance += ids_passed or _RING_SIZE

@@ -210,11 +210,11 @@ class Finisher(ServiceThread):
 
     def _check_first_connection(self) -> None:
         """Before the first outcome, drop the connection if it has broken since the start."""
-        reserved = self._unchecked_connection
+        connection = self._unchecked_connection
         self._unchecked_connection = None
-        if reserved is not None:
+        if connection is not None:
             try:
-                reserved.execute("SELECT 1")
+                connection.execute("SELECT 1")
             except psycopg.Error as error:
                 self._session.note_error(error)
 
@@ -334,7 +334,7 @@ class Finisher(ServiceThread):
         """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # An atomic job's success is already ``RecordedSuccess``, in its handler's transaction.
+        # An atomic job has already recorded its success, in its handler's transaction.
         if len(successes) < len(batch):
             recorded = [
                 EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)

@@ -37,7 +37,7 @@ from ...store.finish import (
 )
 from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
-from ..attempts import Attempt, AttemptsInFlight, Phase, list_jobs
+from ..attempts import Attempt, AttemptsInFlight, Phase, format_jobs
 from ..listener import Listener
 from ..run.outcomes.reporting import errors_logged, log_in_thread, mark_lease_lost
 from ..run.stacks import Snapshot
@@ -221,6 +221,7 @@ class Heartbeat(ServiceThread):
                     mark_stopping(connection, worker_id=self._worker_id)
             self._measurements.write(connection)
             self._on_drain(self._is_draining)
+        # Even without attempts to renew, the beat shows that the worker isn't isolated.
         self._renewed_at = started_at
 
     def check(self) -> None:
@@ -254,6 +255,7 @@ class Heartbeat(ServiceThread):
             progress = reported_progress(attempt.context)
             if progress is not None and (encoded := progress.encode()) is not None:
                 reported[attempt.key] = encoded
+        # Keep only what is stored and still current, which also forgets the ended attempts.
         stored = {
             key: text for key, text in reported.items() if self._stored_progress.get(key) == text
         }
@@ -343,7 +345,7 @@ class Heartbeat(ServiceThread):
             message = "leases could not be renewed, but jobs go on for up to %.0f s: jobs=%s %s"
             seconds_left = self._renewed_at + self._isolated_after - now
             log_in_thread(
-                logging.WARNING, message, seconds_left, len(tolerated), list_jobs(tolerated)
+                logging.WARNING, message, seconds_left, len(tolerated), format_jobs(tolerated)
             )
 
     def _may_have_expired(self, attempt: Attempt, now: float) -> bool:

@@ -64,4 +64,4 @@ class OutcomeBatcher:
         # A crash would make a job that must not run twice dead, although it has succeeded.
         if not isinstance(outcome, Success) or attempt.runs_once:
             return False
-        return queued < ENOUGH and queued <= self._in_flight.pool_reserve(attempt.pool)
+        return queued < ENOUGH and queued <= self._in_flight.count_outcomes_to_hold(attempt.pool)

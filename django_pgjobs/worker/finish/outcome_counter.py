@@ -236,50 +236,50 @@ class OutcomeCounter:
             counts = self._counts
             self._counts = defaultdict(_Count)
             self.exchanges += 1
-        # Collect the subjects that have new counts, or whose cached totals need a refresh. A key
-        # has the period of its breaker.
         key_breakers = {
             subject: count.parent_breaker
             for subject, count in counts.items()
             if count.parent_breaker
         }
-        all_periods = self._periods | {
+        # A key has the period of its breaker.
+        periods = self._periods | {
             subject: breaker.period for subject, breaker in key_breakers.items()
         }
+        # Send the subjects that have new counts, or whose cached totals need a refresh.
         local_outcomes = [
             Outcomes(subject, counts[subject].successes, counts[subject].failures)
-            for subject in all_periods
+            for subject in periods
             if subject in counts or subject in self._totals
         ]
-        if local_outcomes:
-            periods = [all_periods[count.subject] for count in local_outcomes]
-            failed_keys = {key: key_breakers[key] for key in key_breakers if counts[key].failures}
-            try:
-                _watch_failed_keys(connection, failed_keys)
-                now = monotonic()
-                # How long ago each subject had its first failure since the last exchange.
-                ages = [
-                    timedelta(seconds=now - counts[count.subject].failed_at)
-                    for count in local_outcomes
-                ]
-                totals = count_outcomes(
-                    connection,
-                    local_outcomes,
-                    periods=periods,
-                    ages=ages,
-                    worker_id=self._worker_id,
-                )
-            except psycopg.Error:
-                self._restore(counts)
-                raise
-            with self._lock:
-                # A subject with no outcome in its period is not read again.
-                self._totals = {
-                    total.subject: total for total in totals if total.successes or total.failures
-                }
-            _update_streaks(connection, counts)
+        if not local_outcomes:
+            return
+        failed_keys = {key: key_breakers[key] for key in key_breakers if counts[key].failures}
+        try:
+            _watch_failed_keys(connection, failed_keys)
+            now = monotonic()
+            # How long ago each subject had its first failure since the last exchange.
+            ages = [
+                timedelta(seconds=now - counts[local.subject].failed_at)
+                for local in local_outcomes
+            ]
+            totals = count_outcomes(
+                connection,
+                local_outcomes,
+                periods=[periods[local.subject] for local in local_outcomes],
+                ages=ages,
+                worker_id=self._worker_id,
+            )
+        except psycopg.Error:
+            self._restore(counts)
+            raise
+        with self._lock:
+            # A subject with no outcome in its period is not read again.
+            self._totals = {
+                total.subject: total for total in totals if total.successes or total.failures
+            }
+        _update_streaks(connection, counts)
         # Open the breakers that the new failures have pushed over their thresholds.
-        if any(count.failures for count in local_outcomes):
+        if any(local.failures for local in local_outcomes):
             _open_breakers(connection)
             # A separate step, because another process may have opened the breaker first.
             _start_pacing(connection, counts)

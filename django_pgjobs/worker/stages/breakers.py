@@ -39,7 +39,7 @@ def check_keyed_breakers(claim: PendingClaim) -> None:
 
 
 def judge_failures(finish_context: FinishContext, endings: list[PendingEnding]) -> None:
-    """Add its job's circuit breaker to each ending, and the extra delay of its retry budget."""
+    """Add to each ending the breaker that may excuse its failure, and its retry budget's delay."""
     for pending in endings:
         pending.ending = finish_context.outcome_counter.add_breaker_and_budget(
             pending.job, pending.ending

@@ -59,9 +59,9 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     # Only those definitions have limits, but a job's meta may also forbid overlapping runs.
     limited = [job for job in claim.jobs if job.meta or job.job_name in definitions]
     limits = [
-        entry
+        request
         for job in limited
-        for entry in _build_limit_entries(job, definitions.get(job.job_name))
+        for request in _build_limit_requests(job, definitions.get(job.job_name))
     ]
     if not groups and not limits:
         return
@@ -69,11 +69,11 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     if groups:
         claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, groups)
     # Limits come after groups, so that no job holds a permit while it waits for its group.
-    if requests := [entry for entry in limits if entry.id not in claim.refusals]:
-        limit_refusals = claim.gate_locks.ask(admit_by_limits, claim, requests)
-        _note_payments(limited, requests)
+    if unrefused := [request for request in limits if request.id not in claim.refusals]:
+        limit_refusals = claim.gate_locks.ask(admit_by_limits, claim, unrefused)
+        _note_payments(limited, unrefused)
         _handle_missing_limits(claim, limit_refusals)
-        _reserve_permits(claim.connection, requests, limit_refusals)
+        _reserve_permits(claim.connection, unrefused, limit_refusals)
         claim.refusals |= limit_refusals
     _pass_turn_to_next_tenant(claim, limits)
 
@@ -119,13 +119,13 @@ class GateLocks:
         self,
         admit: Callable[..., list[Refusal]],
         claim: PendingClaim,
-        entries: Sequence[GateRequest],
+        requests: Sequence[GateRequest],
     ) -> dict[JobId, Refusal]:
-        """Call ``admit`` and return its refusals. After a lock timeout, refuse all entries."""
+        """Call ``admit`` and return its refusals. After a lock timeout, refuse all requests."""
         uses_full_timeout = monotonic() >= self._short_timeout_until
         timeout = GATE_LOCK_TIMEOUT if uses_full_timeout else _SHORT_LOCK_TIMEOUT
         try:
-            refused = admit(claim.connection, entries, timeout=timeout)
+            refused = admit(claim.connection, requests, timeout=timeout)
             return {refusal.id: refusal for refusal in refused}
         except errors.LockNotAvailable:
             self._short_timeout_until = monotonic() + _SHORT_TIMEOUT_FOR
@@ -134,45 +134,46 @@ class GateLocks:
                 "Jobs with limits or groups are waiting for a lock held by another session. Check "
                 "pg_locks for advisory locks with classid 1785160052, and for locked tables."
             )
-        refusals = {entry.id: Refusal(entry.id, entry.gate) for entry in entries}
+        refusals = {request.id: Refusal(request.id, request.gate) for request in requests}
         # Clear these jobs' gates, which leaves unblocking to the maintenance process. If this
         # worker tried right away, it would hit the same lock.
         _note_gates([job for job in claim.jobs if job.id in refusals], [])
         return refusals
 
 
-def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> list[GateRequest]:
-    """Return an entry for each of a job's limits, and for a schedule that forbids overlaps."""
+def _build_limit_requests(job: ClaimedJob, definition: JobDefinition | None) -> list[GateRequest]:
+    """Return a request for each of a job's limits, and for a schedule that forbids overlaps."""
     attempt = (job.id, job.fence_token)
-    entries = []
+    requests = []
     if definition is not None:
         arguments = gate_arguments(definition, job)
-        entries = [
+        requests = [
             GateRequest(
                 *attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments)
             )
             for limit in definition.limits
         ]
     if (schedule_id := read_meta_entry(job.meta, EXCLUSIVE)) is not None:
-        entries.append(GateRequest(*attempt, schedule_gate(job.tenant_id, schedule_id)))
-    return entries
+        requests.append(GateRequest(*attempt, schedule_gate(job.tenant_id, schedule_id)))
+    return requests
 
 
-def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[GateRequest]) -> None:
-    """Set each job's ``gates`` to those of its entries."""
+def _note_gates(jobs: Sequence[ClaimedJob], requests: Sequence[GateRequest]) -> None:
+    """Set each job's ``gates`` to those of its requests."""
     gates: dict[int, list[str]] = {}
-    for entry in entries:
-        gates.setdefault(entry.id, []).append(entry.gate)
+    for request in requests:
+        gates.setdefault(request.id, []).append(request.gate)
     for job in jobs:
         job.gates = gates.get(job.id, [])
 
 
-def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[GateRequest]) -> None:
+def _note_payments(jobs: Sequence[ClaimedJob], requests: Sequence[GateRequest]) -> None:
+    """Copy to the jobs what ``admit_by_limits`` has charged their requests."""
     by_id = {job.id: job for job in jobs}
-    for entry in entries:
-        if entry.payment:
-            job = by_id[entry.id]
-            job.payments = (*job.payments, entry.payment)
+    for request in requests:
+        if request.payment:
+            job = by_id[request.id]
+            job.payments = (*job.payments, request.payment)
 
 
 def _handle_missing_limits(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:
@@ -196,8 +197,8 @@ def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[GateRequest]
     """
     # Find the limits that have neither admitted nor refused one of these jobs.
     decided = {refusal.gate for refusal in claim.refusals.values()}
-    decided.update(entry.gate for entry in limits if entry.id not in claim.refusals)
-    if unused := [(entry.id, entry.gate) for entry in limits if entry.gate not in decided]:
+    decided.update(request.gate for request in limits if request.id not in claim.refusals)
+    if unused := [(request.id, request.gate) for request in limits if request.gate not in decided]:
         skip_tenants(claim.connection, unused)
 
 
@@ -207,8 +208,10 @@ def _reserve_permits(
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
     # A refusal without a cost came from a lock timeout, not from a limit.
     refused = [
-        entry for entry in limits if entry.id in refusals and refusals[entry.id].cost is not None
+        request
+        for request in limits
+        if request.id in refusals and refusals[request.id].cost is not None
     ]
-    counts = Counter(entry.id for entry in refused)
-    if entries := [entry for entry in refused if counts[entry.id] > 1]:
-        reserve_limits(connection, entries, refusals)
+    counts = Counter(request.id for request in refused)
+    if requests := [request for request in refused if counts[request.id] > 1]:
+        reserve_limits(connection, requests, refusals)

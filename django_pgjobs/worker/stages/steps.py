@@ -12,8 +12,8 @@ def note_workflows(claim: PendingClaim) -> None:
 
     The worker checks a replay against its stored steps, even if the handler calls none this time.
 
-    Asking after the handler has returned would make the success of any retried job wait for the
-    database, and a timeout or a lost lease would then repeat its finished work.
+    So look the steps up now. Doing it once the handler has returned would make the success of any
+    retried job wait for the database, and a timeout or a lost lease would then repeat its work.
     """
     replays = {
         job.id: job for job in claim.admitted if job.claims > 1 and _may_be_workflow(claim, job)
