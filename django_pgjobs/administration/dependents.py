@@ -50,7 +50,8 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         if not is_complete:
             caveats.append(_("Not all of the jobs were checked for dependents."))
         rows = visible.filter(pk__in=selected).values_list("pk", "status", "claims")
-        unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
+        # The dependents of a finished job have already reacted, and a purge skips a running one.
+        unaffected = (FINAL | {JobStatus.RUNNING}) if action == "purge" else FINAL
         claims_by_id = {pk: claims for pk, status, claims in rows if status not in unaffected}
         # Cancelling a job also cancels its next run. Only a job that was claimed can have one.
         have_run = [pk for pk, claims in claims_by_id.items() if claims and action == "cancel"]
@@ -73,7 +74,8 @@ def _find_selected(wanted: JobFilter) -> tuple[list[int], bool]:
     for batch in search(get_connection(), wanted):
         examined += batch.examined
         selected += batch.ids
-        if may_have_more(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+        has_enough = examined >= _EXAMINED or len(selected) >= _SELECTED
+        if may_have_more(batch) and has_enough:
             return selected, False
     return selected, True
 

@@ -6,8 +6,9 @@ for all tenants. The id 0 stands for jobs without a tenant. Without the setting,
 An admin page enforces the scope like this:
 
 - It gets rows from ``page.get_queryset(request)``, never from ``Model.objects``.
-- It checks permissions with ``actors.may(request.user, permission)``, never with ``has_perm``.
-  A limited user has no access to what all tenants share: queues, workers, limits and breakers.
+- It checks permissions with ``actors.has_permission(request.user, permission)``, never with
+  ``has_perm``. A limited user has no access to what all tenants share: queues, workers, limits and
+  breakers.
 - It passes ``tenants=tenant_scope(request.user)`` to queries for statistics. A figure that can't
   be broken down by tenant is hidden from limited users.
 - It changes jobs through ``administration``, which treats other tenants' jobs as nonexistent.

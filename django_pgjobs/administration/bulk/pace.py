@@ -64,7 +64,7 @@ class Batch:
 
     Attributes:
         size: the number of jobs; 0 to wait.
-        credit: the time left over from rounding down to whole jobs, carried to the next batch.
+        credit: the time left over from rounding down to whole jobs. The next batch gets it.
         stopped: the counts that made the action stop; empty if it continues.
     """
 

@@ -46,8 +46,8 @@ class Preview:
         count: the number of jobs found.
         is_complete: False if counting stopped early, so there may be more.
         tenants: the number of distinct tenants that they belong to.
-        exceptions: special cases, not errors. Among unfinished jobs, how many are running; among
-            finished ones, how many the action would skip.
+        exceptions: for a redrive, how many of the jobs it would skip. For any other action, how
+            many are running.
         samples: the ids of the newest jobs found.
         skipped: how many of the jobs the action would skip, by a sentence that says why.
         notes: likewise, the jobs with side effects, such as hooks or dependents that come back.
@@ -101,7 +101,8 @@ def preview_shard(
     summary = count_jobs(actor, wanted)
     if not summary.count:
         return summary
-    if _depends_only_on_status(action) and not (options or isinstance(wanted, ChosenJobs)):
+    is_filter_without_options = not options and not isinstance(wanted, ChosenJobs)
+    if _depends_only_on_status(action) and is_filter_without_options:
         # The count already says how many jobs are running, so don't read the jobs again.
         running = summary.exceptions
         # A running job can be cancelled, but not purged or moved.

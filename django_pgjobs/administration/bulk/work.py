@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime
+from typing import Final
 
 from django.db import transaction
 from django.db.models.functions import Now
@@ -26,6 +27,9 @@ from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
 from .requests import requested_filter
+
+#: How many of the most recently redriven jobs an action keeps in ``watched``.
+_WATCHED_AT_MOST: Final = BATCH
 
 
 def work_on(act_id: int) -> int:
@@ -79,13 +83,15 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     else:
         after_id = found.last_id or act.until_id
         has_more = may_have_more(found)
+    # The rate counts from now, but the time that was too short for one more job carries over. If
+    # nothing matched, no time was used, and the next batch is due immediately.
+    stepped_at = (now - batch.credit) if ids else act.stepped_at
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
         after_id=after_id,
         done=act.done + len(changed_ids),
         skipped=act.skipped + len(ids) - len(changed_ids),
-        watched=[*act.watched, *changed_ids][-BATCH:] if kind.tracks_outcomes else [],
-        # If nothing matched in this batch, the next one is due immediately.
-        stepped_at=now - batch.credit if ids else act.stepped_at,
+        watched=[*act.watched, *changed_ids][-_WATCHED_AT_MOST:] if kind.tracks_outcomes else [],
+        stepped_at=stepped_at,
         ended_at=None if has_more else now,
     )
     return max(len(ids), found.examined)

@@ -142,11 +142,11 @@ class _Synchronization:
         for key, schedule in sorted(on_this_shard.items()):
             columns = _declared_columns(schedule) | self._inherited_columns(schedule, rows)
             tenant = schedule.options.tenant
-            former = None if key in rows else self._find_key_before_rename(schedule, rows, tenant)
-            if former:
-                self._update(rows.pop(former), columns | {"name": schedule.name})
-            elif key not in rows:
-                self._create(key, columns)
+            if key not in rows:
+                if former_key := self._find_key_before_rename(schedule, rows, tenant):
+                    self._update(rows.pop(former_key), columns | {"name": schedule.name})
+                else:
+                    self._create(key, columns)
             elif rows[key].owner != self._owner:
                 self._changes.taken.append(schedule.name)
             else:

@@ -141,7 +141,10 @@ def send_cancelled(ids: list[JobId]) -> None:
 def _cancel_unlocked(
     actor: Actor, causes: dict[JobId, Cause], text: str, reason: str
 ) -> list[CancelledJob]:
-    """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
+    """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks.
+
+    ``causes`` has the id of each job to cancel, and what to store about why it ended.
+    """
     ids = list(causes)
     with transaction.atomic(using=get_connection().alias):
         _spare_own_replacements(ids)

@@ -99,6 +99,7 @@ def _tenant_of_copy(job: ActiveJob | CompletedJob, arguments: Mapping[str, Any] 
     if arguments is None or definition.tenant_by is None:
         return tenant
     before = _readable_arguments(job)
+    # Validate the edited arguments, without converting the unedited ones a second time.
     after = definition.bind_again(arguments_by_name(job.job_name, arguments), before)
     return tenant_after_edit(definition, tenant, before, after)
 

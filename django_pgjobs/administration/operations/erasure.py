@@ -185,8 +185,8 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     search.tenant_keys.erase_from_schedules()
     # Cancel before the slow search of the history, so that no matching job starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
-    ids, schedules = search.find_all()
-    ids, erasure.running = _cancel_with_hooks(actor, ids)
+    matching_ids, schedule_ids = search.find_all()
+    ids, erasure.running = _cancel_with_hooks(actor, matching_ids)
     for part in batched(ids, BATCH):
         # Report a job that has been redriven since it was cancelled: it can't be erased now.
         erasure.running += _unfinished(part)
@@ -199,7 +199,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     search.tenant_keys.erase_from_jobs()
     erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
     with transaction.atomic(using=connection.alias):
-        _delete_schedules(schedules, erasure)
+        _delete_schedules(schedule_ids, erasure)
         _erase_outside_jobs(actor, search, reason, erasure)
     # Delete the argument files, including those that an earlier erasure has left behind.
     for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
@@ -231,11 +231,11 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
         for copy in search.find_encrypted_copies():
             copy.update(result=ERASED_RESULT)
     # These are Celery results whose job no longer exists.
-    results = search.find_results_without_job()
-    for start in range(0, len(results), BATCH):
-        search.tasks.erase_results(results[start : start + BATCH])
-    erasure.jobs += len(results)
-    if erasure.schedules or patterns or results:
+    task_ids = search.find_results_without_job()
+    for start in range(0, len(task_ids), BATCH):
+        search.tasks.erase_results(task_ids[start : start + BATCH])
+    erasure.jobs += len(task_ids)
+    if erasure.schedules or patterns or task_ids:
         details = {"schedules": erasure.schedules, "entries": erasure.entries}
         record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
 
@@ -265,6 +265,7 @@ def find_matches(persons: list[Person]) -> list[set[Subject]]:
     require_all_rows()
     search = Search(tuple(persons), None)
     search.find_all()
+    # This also searches the Celery results that have no job, which ``find_text`` then includes.
     search.find_results_without_job()
     return [search.find_text(person.text) for person in persons]
 
@@ -290,8 +291,7 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
                 running.update(_unfinished(unfinished))
         # Look for hooks only after noting which jobs are still running. A job that finishes in
         # between is then reported as running, so its hook is never missed.
-        # ``scrub`` clears the meta of Celery's hooks, which are left to run.
-        parent_by_hook = find_erasable_hooks(new_ids, scrub=True)
+        parent_by_hook = find_erasable_hooks(new_ids, clears_celery_meta=True)
         parents |= parent_by_hook
         ids = parent_by_hook.keys()
     # Leave the running jobs for the next erasure, and the parents of running hooks too. A hook has

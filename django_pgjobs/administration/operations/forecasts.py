@@ -157,47 +157,50 @@ def forecast_redrive(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
     selected: set[JobId] = set()
     # The jobs that would come back, with the idempotency key that each would take.
-    returning: dict[JobId, str | None] = {}
+    coming_back: dict[JobId, str | None] = {}
     skipped: dict[JobId, str] = {}
     for batch in batches:
         selected.update(batch)
-        ids = [pk for pk in batch if pk not in returning]
+        ids = [pk for pk in batch if pk not in coming_back]
         # Jobs with a failed parent are skipped, unless they come back with that parent below.
         with_failed_parent = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
         redriven, refused = _check_redrivable(
-            [pk for pk in ids if pk not in with_failed_parent], returning
+            [pk for pk in ids if pk not in with_failed_parent], coming_back
         )
-        returning |= redriven
-        dependents, unrestorable = _check_dependents(list(redriven), returning)
-        returning |= dependents
+        coming_back |= redriven
+        dependents, refused_dependents = _check_dependents(list(redriven), coming_back)
+        coming_back |= dependents
         for pk, why in (with_failed_parent | refused).items():
             # If a selected job was also refused as a dependent, report that reason.
-            skipped[pk] = unrestorable.get(pk, why)
-    skips = ((pk, why) for pk, why in skipped.items() if pk not in returning)
-    return skips, _notes_on_redrive(set(returning), selected)
+            skipped[pk] = refused_dependents.get(pk, why)
+    skips = ((pk, why) for pk, why in skipped.items() if pk not in coming_back)
+    return skips, _notes_on_redrive(set(coming_back), selected)
 
 
 def _check_dependents(
-    parent_ids: list[JobId], returning: dict[JobId, str | None]
+    parent_ids: list[JobId], coming_back: dict[JobId, str | None]
 ) -> tuple[dict[JobId, str | None], dict[JobId, str]]:
     """Like ``_check_redrivable``, for the dependents of jobs that would come back."""
-    unrestorable: dict[JobId, str] = {}
+    refused_dependents: dict[JobId, str] = {}
     # If a dependent can't come back, search again without it, because its own dependents can't
     # come back either.
     while dependent_ids := find_dependents(
-        get_connection(), parent_ids, without={*unrestorable, *returning}, limit=MAX_DEPENDENTS
+        get_connection(),
+        parent_ids,
+        without={*refused_dependents, *coming_back},
+        limit=MAX_DEPENDENTS,
     ):
-        dependents, refused = _check_redrivable(dependent_ids, returning)
+        dependents, refused = _check_redrivable(dependent_ids, coming_back)
         if not refused:
-            return dependents, unrestorable
-        unrestorable |= refused
-    return {}, unrestorable
+            return dependents, refused_dependents
+        refused_dependents |= refused
+    return {}, refused_dependents
 
 
-def _notes_on_redrive(returning: set[JobId], selected: set[JobId]) -> Skips:
+def _notes_on_redrive(coming_back: set[JobId], selected: set[JobId]) -> Skips:
     """Yield the warnings about the jobs that would come back. A job may have several."""
-    runnable = set(returning)
-    for ids in batched(sorted(returning), BATCH):
+    runnable = set(coming_back)
+    for ids in batched(sorted(coming_back), BATCH):
         for pk, failed_id in sorted(find_unmet(get_connection(), ids, manual=True).items()):
             # The job would be cancelled again, unless its failed parent would run again too.
             if failed_id not in runnable:
@@ -273,16 +276,16 @@ def _find_started_by_parent(parent_ids: set[int]) -> dict[int, int]:
 
 
 def _check_redrivable(
-    ids: list[JobId], returning: dict[JobId, str | None]
+    ids: list[JobId], coming_back: dict[JobId, str | None]
 ) -> tuple[dict[JobId, str | None], dict[JobId, str]]:
-    """Check which of these jobs can be redriven in addition to those in ``returning``.
+    """Check which of these jobs can be redriven in addition to those in ``coming_back``.
 
     Returns:
         The idempotency key of each job that can, and the reason for each that can't.
     """
     accepted = {}
     refused = dict.fromkeys(ids, str(NOT_FAILED))
-    taken_keys = set(returning.values())
+    taken_keys = set(coming_back.values())
     busy = find_busy_fallbacks(get_connection(), ids)
     for job in check_redrives(get_connection(), ids, job_aliases_json()):
         if job.is_erased:

@@ -149,7 +149,13 @@ def plan_moves(
     taken: set[tuple[int, str]],
     is_dry_run: bool = False,
 ) -> tuple[set[JobId], list[RenamedJob], dict[JobId, str]]:
-    """Return the ids of the jobs to move, the new rows of renamed ones, and the refusals."""
+    """Return the ids of the jobs to move, the new rows of renamed ones, and the refusals.
+
+    Args:
+        taken: the tenant and new unique key of each job that an earlier call has planned to
+            rename. The keys of ``jobs`` are added to it.
+        is_dry_run: write no argument files.
+    """
     refused = dict.fromkeys(_on_other_shard(jobs, queue), OTHER_SHARD)
     rows: list[RenamedJob] = []
     if target:
@@ -167,9 +173,9 @@ def _move(
     """Move the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
         jobs = list(movable(ids, target).select_for_update(skip_locked=True, no_key=True))
-        planned, rows, refused = plan_moves(jobs, queue, target, taken=set())
-        if target and rows:
-            refused |= _rename(rows, target)
+        planned, renamed_rows, refused = plan_moves(jobs, queue, target, taken=set())
+        if target and renamed_rows:
+            refused |= _rename(renamed_rows, target)
         moved = {JobId(job.pk): job for job in jobs if job.pk in planned and job.pk not in refused}
         if queue:
             changing_queue = [pk for pk, job in moved.items() if job.queue_name != queue]
@@ -189,7 +195,7 @@ def _move(
         # have missed these jobs while we had them locked.
         unblock_after_commit(gate for job in jobs if (gate := _gate_to_recheck(job)))
     locked = [JobId(job.pk) for job in jobs]
-    return [FoundForMove(pk, pk in moved, refused.get(pk, "")) for pk in locked]
+    return [FoundForMove(pk, is_moved=pk in moved, refusal=refused.get(pk, "")) for pk in locked]
 
 
 def _audit_details(

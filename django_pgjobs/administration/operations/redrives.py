@@ -4,7 +4,10 @@ A job *comes back* when a redrive moves it from the history to the unfinished jo
 that was cancelled because its parent failed comes back with that parent, and waits for it again.
 
 A job can't come back while another job holds its idempotency key, or while one of its fallbacks is
-under way.
+under way. Such a job is reported, and the others come back without it.
+
+``redrive`` does the work for a list of ids. ``redrive_matching`` and ``iter_redrives`` call it for
+each batch of the jobs that match a filter.
 """
 
 from __future__ import annotations
@@ -88,12 +91,14 @@ class Redrive(Result, IterableResult):
     ) -> None: ...
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        # dependents is optional but isn't the last positional argument, so a default won't work.
+        # Accept the two signatures above. ``dependents`` is optional but isn't the last positional
+        # argument, so a default won't work.
         names = [field.name for field in fields(self)]
         if len(args) + len(kwargs) < len(names):
             names.remove("dependents")
         arguments = [*zip(names, args, strict=False), *kwargs.items()]
-        if len(args) > len(names) or sorted(name for name, _ in arguments) != sorted(names):
+        has_each_name_once = sorted(name for name, _ids in arguments) == sorted(names)
+        if len(args) > len(names) or not has_each_name_once:
             raise TypeError(f"Redrive() takes the arguments {', '.join(names)}.")
         object.__setattr__(self, "dependents", [])
         for name, ids in arguments:
@@ -130,42 +135,58 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     with transaction.atomic(using=get_connection().alias):
         # Until the commit, keep other sessions from cancelling these jobs' dependents.
         hold_cancellations(get_connection())
-        chosen = ids_in_tenant_scope(actor, job_ids)
+        allowed_ids = ids_in_tenant_scope(actor, job_ids)
         # Skip the jobs that have a failed parent, because they would only be cancelled again. They
         # can still come back below, as dependents of a redriven job.
-        with_failed_parent = find_unmet(get_connection(), chosen)
-        results = _redrive_those_available(
-            [job_id for job_id in chosen if job_id not in with_failed_parent]
+        with_failed_parent = find_unmet(get_connection(), allowed_ids)
+        tried = _try_to_redrive(
+            [job_id for job_id in allowed_ids if job_id not in with_failed_parent]
         )
-        redriven = [job for job in results if job.is_redriven]
+        redriven = [job for job in tried if job.is_redriven]
+
         # Before the dependents come back, block the redriven jobs that have parents and have not
         # run. Those may never run, so they must not take a unique key that a dependent needs.
         gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
         dependents = _redrive_dependents([job.id for job in redriven])
-        restored_ids = [job.id for job in redriven + dependents.restored]
-        # Put the jobs at the end of their groups.
-        delete_positions(get_connection(), restored_ids)
-        assign_positions(get_connection(), sorted(restored_ids))
-        # Block the jobs that the failure had unblocked, and the restored jobs that have parents.
-        # Their gates are checked after the commit, which unblocks those that may run.
-        gates += hold_dependents(get_connection(), restored_ids)
-        gates += hold_jobs(get_connection(), restored_ids)
-        # Undo the cancellation of the batches of the jobs that the caller selected. If a member
-        # merely comes back with its parent, its batch stays cancelled.
+        all_restored = redriven + dependents.restored
+        restored_ids = [job.id for job in all_restored]
+        _move_to_end_of_groups(restored_ids)
+        gates += _block_until_parents_finish(restored_ids)
+
+        # A job that the caller selected counts as redriven, even if it came back as a dependent.
         selected_dependents = [job for job in dependents.restored if job.id in with_failed_parent]
-        resume_batches(redriven + selected_dependents)
+        selected = redriven + selected_dependents
+        # Undo the cancellation of the selected jobs' batches. If a member merely comes back with
+        # its parent, its batch stays cancelled.
+        resume_batches(selected)
+        # Check the gates after the commit, which unblocks the jobs that may run.
         unblock_after_commit(gates)
         wake_queues(get_connection(), Counter(job.queue_name for job in redriven))
-        record_jobs(actor, "redrive jobs", redriven + dependents.restored, reason)
-    conflicting = dependents.conflicting_ids + [job.id for job in results if not job.is_redriven]
-    reported = {*restored_ids, *conflicting}
-    considered = dict.fromkeys([*job_ids, *dependents.unrestored_ids])
+        record_jobs(actor, "redrive jobs", all_restored, reason)
+
+    conflicting_ids = dependents.conflicting_ids + [job.id for job in tried if not job.is_redriven]
+    # Every other job that was selected, or that is a dependent, counts as skipped.
+    reported_ids = {*restored_ids, *conflicting_ids}
+    considered_ids = dict.fromkeys([*job_ids, *dependents.unrestored_ids])
     return Redrive(
-        redriven=[job.id for job in redriven + selected_dependents],
+        redriven=[job.id for job in selected],
         dependents=[job.id for job in dependents.restored if job.id not in with_failed_parent],
-        conflicting=sorted(set(conflicting)),
-        skipped=[job_id for job_id in considered if job_id not in reported],
+        conflicting=sorted(set(conflicting_ids)),
+        skipped=[job_id for job_id in considered_ids if job_id not in reported_ids],
     )
+
+
+def _move_to_end_of_groups(ids: list[JobId]) -> None:
+    delete_positions(get_connection(), ids)
+    assign_positions(get_connection(), sorted(ids))
+
+
+def _block_until_parents_finish(restored_ids: list[JobId]) -> list[str]:
+    """Block the jobs that have to wait after a redrive, and return their gates."""
+    # The failure of the restored jobs may have unblocked others, such as their fallbacks.
+    gates = hold_dependents(get_connection(), restored_ids)
+    # The restored jobs may have parents themselves.
+    return gates + hold_jobs(get_connection(), restored_ids)
 
 
 @contextmanager
@@ -179,9 +200,9 @@ def key_lock_timeout() -> Iterator[None]:
     """
     try:
         with transaction.atomic(using=get_connection().alias):
-            previous = limit_lock_wait(get_connection(), timeout=_LOCK_TIMEOUT)
+            previous_timeout = limit_lock_wait(get_connection(), timeout=_LOCK_TIMEOUT)
             yield
-            limit_lock_wait(get_connection(), timeout=previous)
+            limit_lock_wait(get_connection(), timeout=previous_timeout)
     except DatabaseError as error:
         if isinstance(error.__cause__, LockNotAvailable | UniqueViolation):
             raise KeyLocked from error
@@ -192,11 +213,13 @@ class KeyLocked(Exception):
     """Another transaction is enqueueing a job with the same idempotency key."""
 
 
-def _redrive_those_available(ids: list[JobId]) -> list[RedrivenJob]:
-    """Redrive jobs, except those with a fallback under way, or whose key is being enqueued.
+def _try_to_redrive(ids: list[JobId]) -> list[RedrivenJob]:
+    """Redrive the jobs that can come back.
 
-    If an open transaction is enqueueing one of the idempotency keys, the statement fails. The jobs
-    are then redriven one by one. A returned job isn't ``is_redriven`` if its key is taken.
+    Returns:
+        Those jobs, and with ``is_redriven`` False, the ones whose idempotency key another job
+        holds. A job is left out if its fallback is under way, or if an open transaction is
+        enqueueing its key.
     """
     caller = running_job()
     with_busy_fallback = lock_fallbacks(
@@ -208,8 +231,9 @@ def _redrive_those_available(ids: list[JobId]) -> list[RedrivenJob]:
             return redrive_jobs(get_connection(), available, job_aliases_json())
     except KeyLocked:
         pass
+    # One locked key has failed the whole statement. Try each job alone, to skip only that one.
     if len(ids) > 1:
-        return [job for job_id in ids for job in _redrive_those_available([job_id])]
+        return [job for job_id in ids for job in _try_to_redrive([job_id])]
     return []
 
 
@@ -236,10 +260,9 @@ def _redrive_dependents(ids: list[JobId]) -> _Dependents:
         get_connection(), ids, without=unrestored_ids, limit=MAX_DEPENDENTS
     ):
         with transaction.atomic(using=get_connection().alias):
-            # A job may have been cancelled manually since the search.
-            dependents = [
-                job for job in _redrive_those_available(dependent_ids) if job.is_dependent
-            ]
+            # A job that was cancelled manually since the search no longer ``is_dependent``, and
+            # must not come back.
+            dependents = [job for job in _try_to_redrive(dependent_ids) if job.is_dependent]
             not_redriven = set(dependent_ids) - {job.id for job in dependents if job.is_redriven}
             if not not_redriven:
                 return _Dependents(dependents, conflicting, sorted(unrestored_ids))

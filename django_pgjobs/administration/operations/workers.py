@@ -33,7 +33,7 @@ def drain_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
         PermissionRequired: the actor may not manage workers.
         OperationError: the worker doesn't exist.
     """
-    return _set_draining(actor, worker_id, True, "drain worker", reason)
+    return _set_draining(actor, worker_id, "drain worker", reason, is_draining=True)
 
 
 @on_shards_that_accept
@@ -44,7 +44,7 @@ def resume_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
         PermissionRequired: the actor may not manage workers.
         OperationError: the worker doesn't exist.
     """
-    return _set_draining(actor, worker_id, False, "resume worker", reason)
+    return _set_draining(actor, worker_id, "resume worker", reason, is_draining=False)
 
 
 @on_shards_that_accept
@@ -78,7 +78,7 @@ def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId
 
 
 def _set_draining(
-    actor: Actor, worker_id: str, is_draining: bool, action: str, reason: str
+    actor: Actor, worker_id: str, action: str, reason: str, *, is_draining: bool
 ) -> bool:
     require(actor, MANAGE_WORKER)
     reason = as_reason(reason)

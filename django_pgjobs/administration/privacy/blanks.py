@@ -15,27 +15,27 @@ from ...parsing import plain_label
 _BLANK: Final = re.compile(r"(?:None|\s)*")
 
 #: A script may also pass a command the blanks of JSON, SQL or Python. "Null" may be a name.
-_TYPED_BLANK: Final = re.compile(r"""(?:None|null|NULL|""|''|[\s,()\[\]{}])*""")
+_BLANK_IN_COMMAND: Final = re.compile(r"""(?:None|null|NULL|""|''|[\s,()\[\]{}])*""")
 
 
-def is_blank(value: object, *, is_typed: bool = False) -> bool:
+def is_blank(value: object, *, from_command: bool = False) -> bool:
     """Return whether a value is None, blank text, or a collection of nothing else.
 
-    ``is_typed`` says that the value was given to a command, which takes only text.
+    ``from_command`` says that the value was given to a command, which takes only text.
     """
     value = plain_label(value)
     if isinstance(value, str):
-        return bool((_TYPED_BLANK if is_typed else _BLANK).fullmatch(value))
+        return bool((_BLANK_IN_COMMAND if from_command else _BLANK).fullmatch(value))
     if isinstance(value, Collection):
-        return all(is_blank(element, is_typed=is_typed) for element in _elements(value))
+        return all(is_blank(element, from_command=from_command) for element in _elements(value))
     return value is None
 
 
-def is_blank_tag(tag: object, *, is_typed: bool = False) -> bool:
+def is_blank_tag(tag: object, *, from_command: bool = False) -> bool:
     """Like ``is_blank``, and also true for a kind without a value, such as "customer:None"."""
     if isinstance(tag, str):
         tag = tag.split(":", 1)[-1]
-    return is_blank(tag, is_typed=is_typed)
+    return is_blank(tag, from_command=from_command)
 
 
 def find_blanks(
@@ -43,16 +43,16 @@ def find_blanks(
     arguments: Mapping[str, object] | None = None,
     text: str | None = None,
     *,
-    is_typed: bool = False,
+    from_command: bool = False,
 ) -> list[str]:
     """Name the blank values among a person's attributes, as in "argument phone"."""
     names = []
-    if tag is not None and is_blank_tag(tag, is_typed=is_typed):
+    if tag is not None and is_blank_tag(tag, from_command=from_command):
         names.append("tag")
     for name, value in (arguments or {}).items():
-        if is_blank(value, is_typed=is_typed):
+        if is_blank(value, from_command=from_command):
             names.append(f"argument {name}")
-    if text is not None and is_blank(text, is_typed=is_typed):
+    if text is not None and is_blank(text, from_command=from_command):
         names.append("text")
     return names
 

@@ -1,10 +1,12 @@
 """Find the results, cursors, output and logs in stored rows, for key rotation and erasure.
 
-Each table stores these values in its own way. A ``ValueTable`` describes one table. Its
-``rewrite`` is one of the ``_visit_…`` functions, and knows the table's format. That function
-passes each value in a row to a ``visit`` callback, and returns the columns with the callback's
-return values in their place. Key rotation passes a callback that re-encrypts the value. Erasure
-passes one that only collects it, and ignores the returned columns.
+Each table stores these values in its own format, and has a ``ValueTable`` that knows the format.
+``table.map_values(row, visit)`` calls ``visit`` with each value in the row. It returns the row's
+columns, with each value replaced by what ``visit`` has returned. It writes nothing.
+
+- Key rotation passes a ``visit`` that re-encrypts the value, and stores the returned columns.
+- Erasure calls the ``read_…`` functions at the end of this module. They pass a ``visit`` that only
+  collects the values, and ignore the returned columns.
 
 A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
 returned as an object, such as a dataclass.
@@ -41,20 +43,19 @@ from ...models.jobs import id_of_completing_job
 from ...models.steps import JobStep
 from .paging import page_rows
 
-_PAGE: Final = 100
+_PAGE_SIZE: Final = 100
 
 
 class StoredValue(NamedTuple):
-    """A stored value as parsed JSON, encrypted or not.
-
-    ``job_name`` is set for a copy of a result that is stored with the name of its job.
-    """
+    """One result, cursor, piece of output or log."""
 
     #: The cipher for this kind of value: RESULT, CURSOR, OUTPUT or LOG.
-    encrypt: ValueCipher
-    #: None for a result of Celery's backend.
+    cipher: ValueCipher
+    #: The job that produced it. None for a result of Celery's backend.
     job_id: int | None
+    #: The value as parsed JSON, encrypted or not.
     stored: Any
+    #: Set for a copy of a result that is stored with the name of its job.
     job_name: str | None = None
 
 
@@ -63,6 +64,7 @@ Visit = Callable[[StoredValue], Any]
 
 
 def _visit_log(job_id: int, stored: str | None, visit: Visit) -> Any:
+    """Visit a log. Its column is text, so a ciphertext is stored there as JSON."""
     log = visit(StoredValue(LOG, job_id, parse_log(stored)))
     return json.dumps(log) if is_ciphertext(log) else log
 
@@ -82,20 +84,21 @@ def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
     A receipt records that an atomic job has committed.
     """
     match row.cursor:
-        case {"$receipt": [text, log], **others} if not others:
-            result = visit(StoredValue(RESULT, row.pk, json.loads(text or "null")))
-            text = json.dumps(result) if is_ciphertext(result) else text
-            return {"cursor": {"$receipt": [text, _visit_log(row.pk, log, visit)]}}
+        case {"$receipt": [result_json, log], **other_keys} if not other_keys:
+            result = visit(StoredValue(RESULT, row.pk, json.loads(result_json or "null")))
+            if is_ciphertext(result):
+                result_json = json.dumps(result)
+            return {"cursor": {"$receipt": [result_json, _visit_log(row.pk, log, visit)]}}
     return {"cursor": visit(StoredValue(CURSOR, row.pk, row.cursor))}
 
 
 def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
     """Visit one piece of a job's output. Only an encrypted piece has a ``plain_length``."""
     stored = json.loads(row.text) if row.plain_length else row.text
-    text = visit(StoredValue(OUTPUT, row.job_id, stored))
-    if not is_ciphertext(text):
+    piece = visit(StoredValue(OUTPUT, row.job_id, stored))
+    if not is_ciphertext(piece):
         return {}
-    return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
+    return {"text": json.dumps(piece), "plain_length": row.plain_length or len(row.text)}
 
 
 def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
@@ -103,7 +106,7 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
 
     The step stores them in one list, which may be encrypted as a whole too.
     """
-    # The owner encrypts and decrypts values for this job alone.
+    # ``owner`` has the cipher for the steps of the waiting job.
     owner = Owner(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
@@ -121,7 +124,7 @@ def _visit_dependency(row: Any, visit: Visit) -> dict[str, Any]:
     return {"result": visit(StoredValue(RESULT, row.parent_id, row.result))}
 
 
-def _visit_batch(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_batch_outcome(row: Any, visit: Visit) -> dict[str, Any]:
     return {"result": visit(StoredValue(RESULT, row.job_id, row.result, row.job_name))}
 
 
@@ -129,29 +132,30 @@ class ValueTable(NamedTuple):
     """A table that holds results, cursors, output or logs.
 
     Attributes:
-        key: the first column of an index.
+        key: the first column of an index, by which the table is read. It holds the id of the job
+            or batch that a row belongs to.
         condition: selects the rows that have a value.
-        rewrite: visits each value in a row, and returns the columns to store.
-        columns: what ``rewrite`` reads, if the table has columns that an erasure in a project's
-            data migration may not find yet.
+        map_values: the table's ``_visit_…`` function. See the module's docstring.
+        columns: if given, only these are read. An erasure in a project's data migration may run
+            before the table's newer columns exist.
     """
 
     model: type[Any]
     key: str
     condition: Q
-    rewrite: Callable[[Any, Visit], dict[str, Any]]
+    map_values: Callable[[Any, Visit], dict[str, Any]]
     columns: tuple[str, ...] = ()
 
-    def select(self, rows: QuerySet[Any]) -> QuerySet[Any]:
+    def with_values(self, rows: QuerySet[Any]) -> QuerySet[Any]:
         """Return those of the table's rows that have a value."""
         rows = rows.filter(self.condition)
         return rows.only(*self.columns) if self.columns else rows
 
     def read(self) -> Iterator[Any]:
         """Yield all rows with a value."""
-        return page_rows(self.select(self.model.objects.all()), _PAGE, self.key)
+        return page_rows(self.with_values(self.model.objects.all()), _PAGE_SIZE, self.key)
 
-    def find(self, row: Any) -> QuerySet[Any]:
+    def select_row(self, row: Any) -> QuerySet[Any]:
         """Return a queryset of one row."""
         rows: QuerySet[Any] = self.model.objects.filter(pk=row.pk)
         return rows.filter(**{self.key: getattr(row, self.key)})
@@ -166,11 +170,13 @@ _OWN_VALUES: Final = (
     ValueTable(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
     ValueTable(JobAttempt, "job_id", _HAS_LOG, _visit_attempt),
     ValueTable(OutputPiece, "job_id", ~Q(text=""), _visit_output),
-    ValueTable(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, ("tenant_id", "result")),
+    ValueTable(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, columns=("tenant_id", "result")),
 )
 #: The tables that keep a copy of a job's result for its batch or its dependents.
 _COPIES: Final = (
-    ValueTable(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
+    ValueTable(
+        BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch_outcome, columns=("job_name", "result")
+    ),
     ValueTable(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
 )
 VALUE_TABLES: Final = (*_OWN_VALUES, *_COPIES)
@@ -179,34 +185,45 @@ VALUE_TABLES: Final = (*_OWN_VALUES, *_COPIES)
 def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
     """Yield the id of a job and its decrypted values, or None if they are unreadable."""
     ids = list(jobs.values_list("pk", flat=True))
-    for start in range(0, len(ids), _PAGE):
-        for holder in _OWN_VALUES:
-            yield from _read_table(holder, ids[start : start + _PAGE])
+    for start in range(0, len(ids), _PAGE_SIZE):
+        for table in _OWN_VALUES:
+            yield from _read_table(table, ids[start : start + _PAGE_SIZE])
 
 
-def _read_table(holder: ValueTable, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
+def _read_table(table: ValueTable, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
     """Like ``read_encrypted``, for one table and one page of jobs."""
-    rows = holder.select(holder.model.objects.filter(**{f"{holder.key}__in": ids}))
-    if holder.model is not OutputPiece:
-        yield from ((getattr(row, holder.key), _decrypt_values(holder, row)) for row in rows)
-        return
-    # Output is stored in pieces, and a person's name can be split between two of them. So join
-    # each job's pieces in order, as the statement search_output does for plain text.
-    pieces = defaultdict[int, list[str]](list)
-    for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
-        values = _decrypt_values(holder, row)
+    rows = table.with_values(table.model.objects.filter(**{f"{table.key}__in": ids}))
+    if table.model is OutputPiece:
+        yield from _read_output(table, rows)
+    else:
+        for row in rows:
+            yield getattr(row, table.key), _decrypt_values(table, row)
+
+
+def _read_output(table: ValueTable, rows: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
+    """Like ``read_encrypted``, for pieces of output."""
+    # A person's name can be split between two pieces. So join each job's pieces in order, as the
+    # statement search_output does for plain text.
+    pieces_by_job = defaultdict[int, list[str]](list)
+    encrypted = rows.exclude(plain_length=None)
+    for row in encrypted.order_by("claim", "step", "-in_step", "number"):
+        values = _decrypt_values(table, row)
         if values is None:
             yield row.job_id, None
-        pieces[row.job_id] += values or ()
-    yield from ((job_id, ["".join(texts)]) for job_id, texts in pieces.items())
+        pieces_by_job[row.job_id] += values or ()
+    for job_id, pieces in pieces_by_job.items():
+        yield job_id, ["".join(pieces)]
 
 
 def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
-    """Like ``read_encrypted``, for each row that keeps the result of a deleted job."""
-    for holder in _COPIES:
-        only_encrypted = holder._replace(condition=Q(result__has_key="$encrypted"))
+    """Like ``read_encrypted``, for the copies of results, which can outlive their job.
+
+    Instead of a job's id, this yields a queryset of the row that has the copy.
+    """
+    for table in _COPIES:
+        only_encrypted = table._replace(condition=Q(result__has_key="$encrypted"))
         for row in only_encrypted.read():
-            yield holder.find(row), _decrypt_values(holder, row)
+            yield table.select_row(row), _decrypt_values(table, row)
 
 
 def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any] | None]]:
@@ -215,47 +232,47 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
     The results are still encoded, and keyed by the id of the job that returned them. None means
     that the row is unreadable.
     """
-    holder = next(holder for holder in VALUE_TABLES if holder.model is rows.model)
+    table = next(table for table in VALUE_TABLES if table.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
-    rows = holder.select(rows).alias(_stored=Cast(column, TextField()))
+    rows = table.with_values(rows).alias(_stored=Cast(column, TextField()))
     # A typed result is stored under the tag UNKEPT. An encrypted value (ENCRYPTED_MARK) may hide
     # one.
     candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=ENCRYPTED_MARK))
-    for row in page_rows(candidates, _PAGE, holder.key):
-        yield getattr(row, holder.key), _read_typed(holder, row)
+    for row in page_rows(candidates, _PAGE_SIZE, table.key):
+        yield getattr(row, table.key), _read_typed(table, row)
 
 
-def _read_typed(holder: ValueTable, row: Any) -> dict[int, Any] | None:
+def _read_typed(table: ValueTable, row: Any) -> dict[int, Any] | None:
     """Return the typed results in one row by job id, or None if the row is unreadable."""
     results: dict[Any, Any] = {}
     # A job that completed without running has the result of the job that did its work.
     predecessor_id = id_of_completing_job(row)
 
     def collect(value: StoredValue) -> Any:
-        if value.encrypt is RESULT:
+        if value.cipher is RESULT:
             result = RESULT.decrypt(value.job_id, value.stored)
             if is_typed(result):
                 results[predecessor_id or value.job_id] = result
         return value.stored
 
     try:
-        holder.rewrite(row, collect)
+        table.map_values(row, collect)
     except UNREADABLE:
         return None
     return results
 
 
-def _decrypt_values(holder: ValueTable, row: Any) -> list[Any] | None:
+def _decrypt_values(table: ValueTable, row: Any) -> list[Any] | None:
     """Return the plaintext of a row's encrypted values, or None if one is unreadable."""
     values = []
 
     def collect(value: StoredValue) -> Any:
         if is_ciphertext(value.stored):
-            values.append(value.encrypt.decrypt(value.job_id, value.stored))
+            values.append(value.cipher.decrypt(value.job_id, value.stored))
         return value.stored
 
     try:
-        holder.rewrite(row, collect)
+        table.map_values(row, collect)
     except UNREADABLE:
         return None
     return values

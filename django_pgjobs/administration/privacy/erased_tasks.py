@@ -37,20 +37,22 @@ REASON: Final = "Data is erased."
 _CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header", "body")}
 
 
-def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[JobId, JobId]:
+def find_erasable_hooks(
+    ids: Iterable[JobId], *, clears_celery_meta: bool = False
+) -> dict[JobId, JobId]:
     """Map the id of each ``on_failure`` job of these jobs to the id of the job that it is for.
 
     The hooks of Celery tasks are left out, because they must still run. They have no arguments to
-    erase, only a copy of the task's meta. With ``scrub``, this also clears that meta.
+    erase, only a copy of the task's meta. ``clears_celery_meta`` clears that copy.
     """
     hooks = find_hook_jobs(get_connection(), ids)
     # Read the unfinished jobs first, so that a hook that finishes between the two queries is found
     # in the history.
     for model in (ActiveJob, CompletedJob):
-        spared = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
-        for hook_id, meta in spared.values_list("pk", "meta"):
+        celery_hooks = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
+        for hook_id, meta in celery_hooks.values_list("pk", "meta"):
             del hooks[hook_id]
-            if scrub and meta:
+            if clears_celery_meta and meta:
                 for table in (ActiveJob, CompletedJob):
                     table.objects.filter(pk=hook_id).update(meta=None)
     return hooks
@@ -138,9 +140,9 @@ def _errbacks(stored: Any, with_arguments: bool) -> list[Any]:
 
 def _outline(signature: Any, with_errback_arguments: bool) -> Any:
     """Return the names and ids in a signature, or in a list of them."""
-    inner = partial(_outline, with_errback_arguments=with_errback_arguments)
+    outline_nested = partial(_outline, with_errback_arguments=with_errback_arguments)
     if isinstance(signature, list | tuple):
-        return [inner(member) for member in signature]
+        return [outline_nested(member) for member in signature]
     if signature is None:
         return None
     kind = signature.get("subtask_type")
@@ -151,17 +153,17 @@ def _outline(signature: Any, with_errback_arguments: bool) -> Any:
         if name in stored_options
     }
     options |= {
-        name: inner(stored_options[name])
+        name: outline_nested(stored_options[name])
         for name in ("chord", "chain")
         if stored_options.get(name)
     }
     options["link_error"] = _errbacks(stored_options.get("link_error"), with_errback_arguments)
-    parts = _CANVASES.get(kind, ())
+    nested_kwargs = _CANVASES.get(kind, ())
     return {
         "task": signature["task"],
         "args": [],
-        "kwargs": {name: inner(signature["kwargs"].get(name)) for name in parts},
+        "kwargs": {name: outline_nested(signature["kwargs"].get(name)) for name in nested_kwargs},
         "options": options,
-        "subtask_type": kind if parts else None,
+        "subtask_type": kind if nested_kwargs else None,
         "immutable": signature.get("immutable", False),
     }

@@ -13,7 +13,7 @@ from ...terminal import count_for_progress, note_progress
 def page_keys(rows: QuerySet[Any], size: int, key: str = "pk", step: str = "") -> Iterator[Any]:
     """Yield sorted lists of keys, up to the highest one that exists when this starts.
 
-    ``step`` labels the progress.
+    If ``step`` is given, progress is reported with that label, such as "Searching jobs".
     """
     last = rows.model.objects.using(rows.db).order_by(key).values_list(key).last()
     existing = rows.filter(**{f"{key}__lte": last[0]}) if last else rows.none()

@@ -235,9 +235,9 @@ def _visit_tables(current_pass: _Pass) -> None:
         current_pass.left_unencrypted = counted_once
     # Of the tables that may hold personal data (DATA_LOCATIONS), visit those with other encrypted
     # values.
-    for model in (table.model for table in DATA_LOCATIONS if table.encrypted):
+    for model in (location.model for location in DATA_LOCATIONS if location.encrypted):
         if model not in _ONLY_ARGUMENTS:
-            table = _HOLDERS_BY_MODEL[model]
+            table = _TABLES_BY_MODEL[model]
             current_pass.write(_result_and_log_changes(table, current_pass), table.key)
 
 
@@ -322,7 +322,7 @@ def _result_and_log_changes(table: ValueTable, current_pass: _Pass) -> Iterator[
     visit = partial(_reencrypted_result_or_log, current_pass)
     for row in table.read():
         try:
-            columns = table.rewrite(row, visit)
+            columns = table.map_values(row, visit)
         except UNREADABLE:
             current_pass.unreadable.add(_RowId(getattr(row, table.key)))
             continue
@@ -351,7 +351,7 @@ def _reencrypted_result_or_log(current_pass: _Pass, value: StoredValue) -> Any:
 
 
 def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
-    """The ``rewrite`` function for the tables of Celery's result backend, which store bytes."""
+    """The ``map_values`` function for the tables of Celery's result backend, which store bytes."""
     stored = bytes(row.result)
     ciphertext = parse_bytes(stored)
     if ciphertext is None:
@@ -360,13 +360,11 @@ def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     return {} if reencrypted == ciphertext else {"result": dump_bytes(reencrypted)}
 
 
-# A Holder describes a table with encrypted values: its model, an indexed column, which rows have a
-# value, and how to rewrite a row.
-_CELERY_HOLDERS: Final = (
+_CELERY_TABLES: Final = (
     ValueTable(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
     ValueTable(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
 )
-_HOLDERS_BY_MODEL: Final = {table.model: table for table in (*VALUE_TABLES, *_CELERY_HOLDERS)}
+_TABLES_BY_MODEL: Final = {table.model: table for table in (*VALUE_TABLES, *_CELERY_TABLES)}
 
 #: The tables that have no encrypted values besides arguments and messages.
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)

@@ -58,31 +58,32 @@ class TaskSearch:
         return self._has_person_data([call, embed, *message.headers.values()], subject)
 
     @cached_property
-    def results(self) -> set[str]:
+    def matching_results(self) -> set[str]:
         """The ids of the tasks whose stored result has the person's data."""
         return {
-            key
-            for key, value in self._read_results()
-            if self._has_person_data(value, (CELERY_RESULT, key))
+            task_id
+            for task_id, value in self._read_results()
+            if self._has_person_data(value, (CELERY_RESULT, task_id))
         }
 
     def erase_results(self, task_ids: Collection[str]) -> None:
         """Delete the results of these tasks. A chord that still needs one of them will fail."""
         if not task_ids:
             return
-        matching_ids = self.results
+        # Read this first: searching the results also fills ``_prefixes``.
+        matching_ids = self.matching_results
         results = CeleryResult.objects.using(first_shard())
-        keys = {
+        task_id_by_key = {
             prefix + _TASK_KEY + task_id: task_id
             for task_id in task_ids
             for prefix in self._prefixes
         }
-        stored = self._scan(results.filter(pk__in=list(keys)), "key")
+        stored = self._decode_rows(results.filter(pk__in=list(task_id_by_key)), "key")
         # Keep a result that says only that its task was revoked, unless it matched the search.
         keys_to_delete = [
             key
             for key, value in stored
-            if keys[key] in matching_ids or not _says_only_revoked(value)
+            if task_id_by_key[key] in matching_ids or not _says_only_revoked(value)
         ]
         results.filter(pk__in=keys_to_delete).delete()
         # Blank the results of chord members instead of deleting their rows. Otherwise the chord's
@@ -94,13 +95,13 @@ class TaskSearch:
         # The project's Celery app may register serializers.
         registry.discover_as_worker()
         results = CeleryResult.objects.using(first_shard()).filter(key__contains=_TASK_KEY)
-        for key, value in self._scan(results, "key"):
+        for key, value in self._decode_rows(results, "key"):
             prefix, _, task_id = key.partition(_TASK_KEY)
             self._prefixes.add(prefix)
             yield task_id, [task_id, _searchable_parts(value)]
-        yield from self._scan(_chord_parts(), "task_id")
+        yield from self._decode_rows(_chord_parts(), "task_id")
 
-    def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
+    def _decode_rows(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
         """Yield a column and the decoded result of each row, or None if it can't be decrypted."""
         for row in page_rows(rows, PAGE_SIZE):
             key = getattr(row, column)
@@ -124,7 +125,7 @@ class TaskSearch:
         tasks = {str(call.get("task")) for call in calls}
         names = {str(name) for call in calls for name in (*call, *call["kwargs"])}
         values = (part for part in parts if not (isinstance(part, str) and part in tasks))
-        self.texts.search(values, subject, names)
+        self.texts.search(values, subject, skipped_keys=names)
         if subject in self.texts.matches:
             return True
         if not self.arguments:

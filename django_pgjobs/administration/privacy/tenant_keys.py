@@ -33,6 +33,7 @@ class TenantKeys:
 
     def take_from(self, job_id: int, meta: dict[str, Any]) -> None:
         """Remove the tenant's key from a meta before it is searched, and note if it matches."""
+        # The key is stored after its type, as in "text:ann@example.com".
         _, _, key = str(meta.pop(TENANT_KEY, "")).partition(":")
         if key and key.lower() in self._lowered:
             self._job_ids.add(job_id)

@@ -1,12 +1,13 @@
 """The rule by which an erasure matches a text.
 
-A text matches any stored value that contains it, ignoring case, but not as part of a longer
-number, full name or email address. A UUID matches anywhere.
+A text matches any stored value that contains it, ignoring case, unless it is only a part of a
+longer number, full name or email address. A UUID matches anywhere. There are three outcomes:
 
-A text inside a longer one is *doubtful*: the erasure reports the row, but leaves it alone. For
-example, "Ann Lee" is doubtful in "Ann Lee-Smith". It isn't even reported if the longer text is
-plainly something else, such as a value that is the address "mary.ann@example.com" in a search for
-"ann@example.com", or the number 51234 in a search for 1234.
+- A *match* is erased: "Ann Lee" in "Dear Ann Lee,".
+- A text inside a longer one is *doubtful*, and is reported but left alone: "Ann Lee" in
+  "Ann Lee-Smith".
+- It isn't even reported if the longer text is plainly something else: 1234 in 51234, or
+  "ann@example.com" if a whole value is "mary.ann@example.com".
 
 A *spelling* is one way in which a text may be stored, such as with JSON escapes. Its pattern is
 the spelling between two *boundaries*, which say what may come before and after it. The patterns
@@ -46,9 +47,21 @@ _ESCAPES: Final = (
     r"|(?:^|[^a-z])b'"  # bytes
 )
 _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|xlsx?|xml|zip)"
-#: The boundaries of an email address. A file extension may follow it, but no more of a domain.
-_ADDRESS_START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
-_ADDRESS_END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
+
+#: An email address must not follow a character of a longer address. Leading punctuation, as in
+#: "'ann@example.com'", doesn't make it longer.
+_ADDRESS_START: Final = (
+    rf"(?:^|[^{_LETTERS}_.+'\\-]"  # the start, or a separator such as a space
+    r"|\\(?![bfnrt])"  # a backslash, unless it begins an escape such as \n
+    rf"|{_ESCAPES})"
+    r"[_.+'-]*"  # leading punctuation
+)
+#: A file extension may follow an email address, but no more of a domain.
+_ADDRESS_END: Final = (
+    rf"(?:{_EXTENSION}"  # ".pdf"
+    rf"|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))"  # or else neither ".au" nor "-shop.net"
+    rf"(?![{_LETTERS}])"
+)
 
 #: A full name is any text with a space. A hyphen continues it: "Ann Lee" is only a part of
 #: "Mary-Ann Lee" and "Ann Lee-Smith".
@@ -63,8 +76,8 @@ _NUMBER_END: Final = r"(?!\.?[0-9])"
 #: Unlike a phone or account number, a short number is part of many others by chance.
 _SHORT_NUMBER: Final = re.compile(r"[0-9]{1,5}")
 
-#: Around an address, these capture the longer address that it is a part of, with whatever
-#: punctuation joins to its start and to its end.
+#: Put before and after an address, these capture the longer address that contains it, such as
+#: "mary.ann@example.com.au" for "ann@example.com". The group opens in one and closes in the other.
 _LONGER_ADDRESS_START: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
 _LONGER_ADDRESS_END: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
 
@@ -75,7 +88,11 @@ _COUNTRY: Final = "ar|au|br|cn|co|eg|hk|id|il|in|jp|kr|mx|my|ng|nz|ph|pk|sg|th|t
 #: address. A part that is joined with "-" or "_" may come from a program instead.
 _OTHER_PERSONS_PART: Final = re.compile(rf"[^-_]*[.+']|\.(?:{_COUNTRY})")
 
+#: A key in the repr() of a dict, such as ``{'email':``. The group captures the name.
 _FIELD_IN_REPR: Final = re.compile(rf"[{{,] ?'({FIELD_NAME})':")
+
+#: The values whose str() is searched.
+_SEARCHED_TYPES: Final = (str, int, float, Decimal, UUID, date, time, Exception)
 
 #: What holds a value, such as ("job", 7).
 Subject = tuple[str, Any]
@@ -86,52 +103,64 @@ class Texts:
 
     Attributes:
         patterns: for each spelling, a regular expression that a matching value must contain.
-        non_ascii: a pattern without boundaries for each spelling that isn't ASCII, because the
-            server may not know the cases of its letters.
+        non_ascii_patterns: a pattern without boundaries for each spelling that isn't ASCII,
+            because the server may not know the cases of its letters.
         matches: the texts that each subject has.
     """
 
     def __init__(self, texts: Iterable[str]) -> None:
         self.patterns: dict[str, str] = {}
         self.matches = defaultdict[Subject, set[str]](set)
-        # For each spelling, the texts that it stands for.
-        self._texts = defaultdict[str, set[str]](set)
+        self._texts_by_spelling = defaultdict[str, set[str]](set)
         # Each longer address that contains a searched one, with the subjects that have it.
         self._longer_addresses = defaultdict[str, set[Subject]](set)
         self._doubtful: set[Subject] = set()
         # The longer addresses that are known to be someone else's.
-        self._others_addresses: set[str] = set()
+        self._addresses_of_others: set[str] = set()
         for text in texts:
+            # A letter such as "ë" may be stored as one character, or as "e" and an accent.
             composed = normalize("NFC", text)
+            decomposed = normalize("NFD", text)
             start, end = _boundary_patterns(composed)
-            for spelling in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
-                self.patterns[spelling] = start + _in_any_case(spelling) + end
-                self._texts[spelling].add(text)
-        self.non_ascii = [_in_any_case(text) for text in self.patterns if not text.isascii()]
+            for spelling in _spell(text) | _spell(composed) | _spell(decomposed):
+                self.patterns[spelling] = start + _any_case_pattern(spelling) + end
+                self._texts_by_spelling[spelling].add(text)
+        self.non_ascii_patterns = [
+            _any_case_pattern(spelling) for spelling in self.patterns if not spelling.isascii()
+        ]
 
     def __bool__(self) -> bool:
         return bool(self.patterns)
 
-    def search(self, parts: Iterable[Any], subject: Subject, names: Collection[str] = ()) -> None:
-        """Record which texts occur in the parts that ``walk`` yields.
+    def search(
+        self, parts: Iterable[Any], subject: Subject, skipped_keys: Collection[str] = ()
+    ) -> None:
+        """Note which texts match in a subject's values, and which are doubtful.
 
-        Keys that are in ``names``, the names of arguments, aren't searched.
+        Args:
+            parts: a decoded value and everything in it, as ``walk`` yields them.
+            skipped_keys: dict keys that aren't data, such as the names of arguments. Their values
+                are still searched.
         """
         if not self:
             return
-        for value, is_field in _read_values(parts, names):
+        for value, is_field_name in _read_strings(parts, skipped_keys):
             for spelling in self.find_contained_spellings(value):
-                pattern = self.patterns[spelling]
-                # A dict key that looks like a field name must equal the text as a whole. It is
-                # still searched because it can be data, such as a username.
-                is_match = value == spelling if is_field else re.search(pattern, value, re.I)
-                if is_match:
-                    self.matches[subject] |= self._texts[spelling]
-                elif pattern.endswith(_ADDRESS_END):
-                    # The text is an email address, and the value has it inside a longer one.
-                    self._note_longer_addresses(spelling.lower(), value.lower(), subject)
-                elif not (is_field or _is_in_other_number(spelling, value)):
-                    self._doubtful.add(subject)
+                self._judge(spelling, value, subject, is_field_name=is_field_name)
+
+    def _judge(self, spelling: str, value: str, subject: Subject, *, is_field_name: bool) -> None:
+        """Decide whether a spelling that occurs in a value is a match, doubtful, or neither."""
+        pattern = self.patterns[spelling]
+        # A dict key that looks like a field name must equal the text as a whole. It is still
+        # searched because it can be data, such as a username.
+        is_match = value == spelling if is_field_name else re.search(pattern, value, re.I)
+        if is_match:
+            self.matches[subject] |= self._texts_by_spelling[spelling]
+        elif pattern.endswith(_ADDRESS_END):
+            # The text is an email address, and the value has it inside a longer one.
+            self._note_longer_addresses(spelling.lower(), value.lower(), subject)
+        elif not (is_field_name or _is_in_other_number(spelling, value)):
+            self._doubtful.add(subject)
 
     def find_contained_spellings(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
@@ -140,10 +169,10 @@ class Texts:
 
     def find_doubtful(self) -> set[Subject]:
         """Return the subjects with a longer text that isn't known to be someone else's."""
-        others_addresses = tuple(self._others_addresses)
+        addresses_of_others = tuple(self._addresses_of_others)
         doubtful = set(self._doubtful)
         for address, subjects in self._longer_addresses.items():
-            if not address.endswith(others_addresses):
+            if not address.endswith(addresses_of_others):
                 doubtful |= subjects
         return doubtful
 
@@ -152,19 +181,23 @@ class Texts:
         pattern = _LONGER_ADDRESS_START + re.escape(address) + _LONGER_ADDRESS_END
         for longer in re.findall(pattern, value):
             self._longer_addresses[longer].add(subject)
-            if longer == value and _OTHER_PERSONS_PART.fullmatch(longer.replace(address, "")):
-                self._others_addresses.add(longer)
+            added_part = longer.replace(address, "")
+            if longer == value and _OTHER_PERSONS_PART.fullmatch(added_part):
+                self._addresses_of_others.add(longer)
 
 
-def _in_any_case(text: str) -> str:
+def _any_case_pattern(text: str) -> str:
     """Return a pattern that lists the cases of letters such as "ä", which the C locale lacks."""
     parts = []
     for letter in text:
         cases = {letter, letter.lower(), letter.upper()}
         if "\N{GREEK CAPITAL LETTER SIGMA}" in cases:
             cases |= {"\N{GREEK SMALL LETTER SIGMA}", "\N{GREEK SMALL LETTER FINAL SIGMA}"}
-        listed = sorted(case for case in cases if len(case) == 1 and not case.isascii())
-        parts.append(f"(?:{'|'.join(listed)})" if len(listed) > 1 else re.escape(letter))
+        non_ascii_cases = sorted(case for case in cases if len(case) == 1 and not case.isascii())
+        if len(non_ascii_cases) > 1:
+            parts.append(f"(?:{'|'.join(non_ascii_cases)})")
+        else:
+            parts.append(re.escape(letter))
     return "".join(parts)
 
 
@@ -172,9 +205,9 @@ def _boundary_patterns(text: str) -> tuple[str, str]:
     """Return the patterns for what may come before and after a text."""
     if EMAIL_ADDRESS.fullmatch(text):
         return _ADDRESS_START, _ADDRESS_END
-    is_name = re.fullmatch(r"\w.* .*\w", text)
-    before = _NAME_START if is_name else ""
-    after = _NAME_END if is_name else ""
+    is_full_name = re.fullmatch(r"\w.* .*\w", text)
+    before = _NAME_START if is_full_name else ""
+    after = _NAME_END if is_full_name else ""
     if text[0].isdigit():
         before = _NUMBER_START
     if text[-1].isdigit():
@@ -198,25 +231,36 @@ def _is_in_other_number(text: str, value: str) -> bool:
     return not re.search(rf"{_NUMBER_START}(?:{padded}|{file_name})", value, re.I)
 
 
-def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple[str, bool]]:
+def _read_strings(
+    parts: Iterable[Any], skipped_keys: Collection[str]
+) -> Iterator[tuple[str, bool]]:
     """Yield the text of each value or key, and whether it looks like the name of a field."""
     for part in parts:
         if isinstance(part, dict):
-            keys = (key for key in part if isinstance(key, str) and key not in names)
-            yield from ((key, bool(re.fullmatch(FIELD_NAME, key))) for key in keys)
+            # Read only the keys. The dict's values come as parts of their own.
+            for key in part:
+                if isinstance(key, str) and key not in skipped_keys:
+                    yield key, bool(re.fullmatch(FIELD_NAME, key))
         elif isinstance(part, bytes | bytearray):
-            yield from _read_values([part.decode(errors="replace")], names)
-        elif isinstance(part, str) and (parsed := _parse(part)) is not part:
-            yield from _read_values(walk(parsed), names)
-        elif isinstance(part, str | int | float | Decimal | UUID | date | time | Exception):
-            # The text may contain the repr() of a dict. Splitting it puts the dict's field names
-            # at the odd positions, and the text between them at the even ones.
-            pieces = [] if isinstance(part, bool) else _FIELD_IN_REPR.split(str(part))
-            yield from ((piece, False) for piece in pieces[::2])
-            yield from ((piece, True) for piece in pieces[1::2] if piece not in names)
+            yield from _read_strings([part.decode(errors="replace")], skipped_keys)
+        elif isinstance(part, str) and (parsed := _parse_if_json(part)) is not part:
+            yield from _read_strings(walk(parsed), skipped_keys)
+        elif isinstance(part, _SEARCHED_TYPES) and not isinstance(part, bool):
+            yield from _split_at_field_names(str(part), skipped_keys)
 
 
-def _parse(text: str) -> Any:
+def _split_at_field_names(text: str, skipped_keys: Collection[str]) -> Iterator[tuple[str, bool]]:
+    """Like ``_read_strings``, for a text that may contain the repr() of a dict."""
+    # Splitting puts the dict's field names at the odd positions, and the rest at the even ones.
+    pieces = _FIELD_IN_REPR.split(text)
+    for piece in pieces[::2]:
+        yield piece, False
+    for field_name in pieces[1::2]:
+        if field_name not in skipped_keys:
+            yield field_name, True
+
+
+def _parse_if_json(text: str) -> Any:
     """Parse a string that holds JSON, as a step's result does. Return any other as it is."""
     with suppress(ValueError, RecursionError):
         if text.startswith(("{", "[", '"')) or text in {"null", "true", "false"}:
@@ -226,9 +270,17 @@ def _parse(text: str) -> Any:
 
 def _spell(text: str) -> set[str]:
     """Return a text as it appears in a text column, in JSON and, for an address, in a URL."""
-    texts = spell_uuids(text) | ({quote(text)} if EMAIL_ADDRESS.fullmatch(text) else set())
-    # A Celery message is JSON in a string, and escapes letters such as "ë" in either case.
-    cases = {case for spelling in texts for case in (spelling, spelling.lower(), spelling.upper())}
-    texts |= {json.dumps(case)[1:-1] for case in cases if not case.isascii()}
-    texts |= {json.dumps(spelling)[1:-1] for spelling in texts if '"' in spelling}
-    return texts | {encode(spelling)[1:-1] for spelling in texts}
+    spellings = spell_uuids(text)
+    if EMAIL_ADDRESS.fullmatch(text):
+        spellings.add(quote(text))
+    # A Celery message is JSON in a string. It escapes quotes, and letters such as "ë". Their
+    # escapes differ between upper and lower case, so ignoring case wouldn't find both.
+    cases = {case for form in spellings for case in (form, form.lower(), form.upper())}
+    spellings |= {_strip_quotes(json.dumps(case)) for case in cases if not case.isascii()}
+    spellings |= {_strip_quotes(json.dumps(form)) for form in spellings if '"' in form}
+    # Any of these may be stored in a JSON column, which escapes it again.
+    return spellings | {_strip_quotes(encode(form)) for form in spellings}
+
+
+def _strip_quotes(json_string: str) -> str:
+    return json_string[1:-1]
