@@ -43,21 +43,23 @@ class ListReview:
     """What each line of a list matches. Each check raises CommandError if it fails.
 
     Args:
-        others: the persons that the command's other options name.
+        other_persons: the persons that the command's other options name.
         aliases: the shards to search.
     """
 
-    def __init__(self, listed: ErasureList, others: list[Person], aliases: list[str]) -> None:
-        self._listed = listed
-        self._others = others
+    def __init__(
+        self, erasure_list: ErasureList, other_persons: list[Person], aliases: list[str]
+    ) -> None:
+        self._list = erasure_list
+        self._other_persons = other_persons
         self._aliases = aliases
-        self.matches = self._find_matches_by_line(listed.persons)
-        self.unmatched = [number for number in listed.entries if not self.matches[number]]
+        self.matches = self._find_matches_by_line(erasure_list.persons)
+        self.unmatched = [number for number in erasure_list.entries if not self.matches[number]]
 
     def check_titles(self) -> None:
         """Refuse a line above the heading, if skipping it changes what is erased."""
-        selected = self._combined_matches(self._listed.entries)
-        for number in self._listed.titles:
+        selected = self._combined_matches(self._list.entries)
+        for number in self._list.titles:
             if extra := self.matches[number] - selected:
                 problem = f"is above the heading, but only it matches {len(extra):,} jobs"
                 raise _refusal({number: problem})
@@ -67,7 +69,7 @@ class ListReview:
         # Such a line probably has several columns, as in "Ann Lee ann@example.com".
         addresses = {}
         for number in self.unmatched:
-            text = self._listed.persons[number].text or ""
+            text = self._list.persons[number].text or ""
             if (address := EMAIL_ADDRESS.search(text)) and address[0] != text:
                 addresses[number] = Person(text=address[0])
         for number, matches in self._find_matches_by_line(addresses).items():
@@ -77,9 +79,9 @@ class ListReview:
     def check_entries(self) -> None:
         """Refuse the lines that are unlike the others, and may select other people's jobs."""
         problems = {}
-        for number, extra in self._find_added_matches(_find_non_ids(self._listed)).items():
+        for number, extra in self._find_added_matches(_find_non_ids(self._list)).items():
             problems[number] = f"is unlike the other lines, and adds {len(extra):,} matches"
-        for number, extra in self._find_added_matches(_find_non_addresses(self._listed)).items():
+        for number, extra in self._find_added_matches(_find_non_addresses(self._list)).items():
             if self._has_several_addressees(extra):
                 problems[number] = (
                     f"is not an address, and adds {len(extra):,} matches with several addresses "
@@ -92,7 +94,7 @@ class ListReview:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
         # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
         # heading, may match the same jobs, and would then hide each other.
-        ordinary_matches = self._combined_matches(self._listed.entries.keys() - numbers)
+        ordinary_matches = self._combined_matches(self._list.entries.keys() - numbers)
         added = {}
         for number in numbers:
             extra = self.matches[number] - ordinary_matches
@@ -107,10 +109,12 @@ class ListReview:
     def _selected_by_options(self) -> set[Match]:
         """The jobs and schedules that the command's other options, such as --tag, select."""
         selected: set[Match] = set()
-        if self._others:
+        if self._other_persons:
             for alias in self._aliases:
                 with on_shard(alias):
-                    selected.update((alias, subject) for subject in find_selected(self._others))
+                    selected.update(
+                        (alias, subject) for subject in find_selected(self._other_persons)
+                    )
         return selected
 
     def _has_several_addressees(self, matches: set[Match]) -> bool:
@@ -145,34 +149,34 @@ class ListReview:
         return matches
 
 
-def find_lines_to_check(listed: ErasureList) -> list[int]:
+def find_lines_to_check(erasure_list: ErasureList) -> list[int]:
     """Return the lines that may be erased only after ``check_entries``."""
-    return sorted({*_find_non_addresses(listed), *_find_non_ids(listed)})
+    return sorted({*_find_non_addresses(erasure_list), *_find_non_ids(erasure_list)})
 
 
-def _find_non_addresses(listed: ErasureList) -> list[int]:
-    return _find_unlike(listed, _is_address)
+def _find_non_addresses(erasure_list: ErasureList) -> list[int]:
+    return _find_unlike(erasure_list, _is_address)
 
 
-def _find_non_ids(listed: ErasureList) -> list[int]:
+def _find_non_ids(erasure_list: ErasureList) -> list[int]:
     """With ``STRICT_ERASURE_LISTS``, return the lines that are neither an address nor an id.
 
     In a list with email addresses, only a long id, such as a phone number, counts as one.
     """
     if not get_settings().strict_erasure_lists:
         return []
-    if any(_is_address(person.text or "") for person in listed.entries.values()):
-        return _find_unlike(listed, lambda text: _is_address(text) or _is_long_id(text))
-    return _find_unlike(listed, _is_id)
+    if any(_is_address(person.text or "") for person in erasure_list.entries.values()):
+        return _find_unlike(erasure_list, lambda text: _is_address(text) or _is_long_id(text))
+    return _find_unlike(erasure_list, _is_id)
 
 
-def _find_unlike(listed: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
+def _find_unlike(erasure_list: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
     """Return the unconfirmed lines that aren't usual. If no line is usual, none stands out."""
-    entries = listed.entries
+    entries = erasure_list.entries
     unlike = [number for number, person in entries.items() if not is_usual(person.text or "")]
     if len(unlike) == len(entries):
         return []
-    return [number for number in unlike if number not in listed.confirmed]
+    return [number for number in unlike if number not in erasure_list.confirmed]
 
 
 def _is_address(text: str) -> bool:

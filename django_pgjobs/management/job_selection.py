@@ -124,7 +124,8 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         """Warn of other jobs that the action affects, and of runs that it may let overlap."""
         model = CompletedJob if self.verb == "redrive" else ActiveJob
         ids = tuple(options["id"] or ())
-        for selection in [ChosenJobs(ids)] if ids else self._make_filters(options):
+        selections: list[JobFilter] = [ChosenJobs(ids)] if ids else self._make_filters(options)
+        for selection in selections:
             for text in describe_dependents(self.verb, selection, ActiveJob.objects.all()):
                 self.warn(text)
             for text in describe_overlap(self.verb, selection, model.objects.all()):
@@ -136,6 +137,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     def _make_filters(self, options: dict[str, Any]) -> list[JobFilter]:
         """Return a filter for each combination of the listed values. No job matches two."""
         values_by_name = {}
+        # Every command has ``--status``, even if it isn't one of ``filters``.
         for name in [*self.filters, "status"]:
             if value := options.get(name):
                 values_by_name[name] = value if isinstance(value, list) else [value]
@@ -229,7 +231,11 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         """Ask the maintenance process to do the work, with one bulk action for each filter."""
         # Skip the filters that match nothing, but keep one if none matches.
         matching = {job_filter: count for job_filter, count in totals.items() if count}
-        totals = matching or dict([totals.popitem()])
+        if matching:
+            totals = matching
+        else:
+            last_filter, count = totals.popitem()
+            totals = {last_filter: count}
         # The actions run side by side, so they share the rate.
         rate = options.get("rate")
         pace = Pace(rate=rate / len(totals) if rate else rate)

@@ -126,8 +126,8 @@ def resolve_jobs(texts: Iterable[str], warn: Callable[[str], None]) -> list[str]
         for name in _split_job_names(text, names):
             full_name = _find_job(name, names)
             if full_name is None and names.is_complete:
-                close = _nearest_job(name, names.known)
-                _refuse_or_warn(name, close, _explain_job(name, names.known), warn)
+                similar_name = _nearest_job(name, names.known)
+                _refuse_or_warn(name, similar_name, _explain_job(name, names.known), warn)
             full_names.append(full_name or name)
     return list(dict.fromkeys(full_names))
 
@@ -164,15 +164,17 @@ def _nearest_job(name: str, known_names: Collection[str]) -> str | None:
     # Compare only the last part of each name, or any two jobs of one module would look alike.
     short_name = name.rpartition(".")[2]
     full_names = {full_name.rpartition(".")[2]: full_name for full_name in known_names}
-    close = nearest(short_name, full_names)
-    if not close:
-        close = next((candidate for candidate in full_names if short_name in candidate), None)
-    return full_names.get(close or "")
+    similar_name = nearest(short_name, full_names)
+    if not similar_name:
+        similar_name = next(
+            (candidate for candidate in full_names if short_name in candidate), None
+        )
+    return full_names.get(similar_name or "")
 
 
 def _explain_job(name: str, known_names: Collection[str]) -> str:
-    close = _nearest_job(name, known_names)
-    hint = f"Did you mean {close!r}?" if close else suggest(name, known_names)
+    similar_name = _nearest_job(name, known_names)
+    hint = f"Did you mean {similar_name!r}?" if similar_name else suggest(name, known_names)
     return f"No job is named {short_repr(name)}. {hint}"
 
 
@@ -204,15 +206,15 @@ def explain_queue(name: str, known_queues: Collection[str]) -> str:
 
 
 def _refuse_or_warn(
-    name: str, close: str | None, message: str, warn: Callable[[str], None]
+    name: str, similar_name: str | None, message: str, warn: Callable[[str], None]
 ) -> None:
     """Refuse a misspelled name, and warn of any other.
 
     A script may name a queue or job whose last row is gone, such as ``import-7`` next to
     ``import-8``. That isn't an error: the filter just matches nothing.
     """
-    # ``close`` is the most similar known name. If only their numbers differ, it is no typo.
-    if close and re.sub(r"\d+", "0", close) != re.sub(r"\d+", "0", name):
+    # If a similar name differs only in its numbers, this one is no typo.
+    if similar_name and re.sub(r"\d+", "0", similar_name) != re.sub(r"\d+", "0", name):
         raise CommandError(message)
     warn(message)
 

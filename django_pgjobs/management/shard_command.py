@@ -279,5 +279,6 @@ class ShardCommand(PrintingCommand):
         except (DatabaseError, psycopg.Error) as error:
             return command_error_for(error)
         except SystemExit as end:
+            # A command such as pgjobs_doctor reports its findings with an exit code.
             return CommandError("Problems found.", returncode=int(end.code)) if end.code else None
         return None

@@ -123,6 +123,7 @@ def run_worker(
     stopper.handle_signals()
     if lifeline is not None:
         stopper.watch_lifeline(lifeline)
+    # Track our logger and the root logger, so that ``call_command()`` can restore both afterward.
     with tracking_logger_changes("django_pgjobs"), tracking_logger_changes():
         log_to_stderr(label)
         LogCapture.start(options.settings, registry)
@@ -220,7 +221,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
         CommandError: the tables are missing or outdated.
     """
     _require_threads()
-    text = _to_text(options)
+    options_json = _to_text(options)
 
     def start(number: int, lifeline: int) -> ChildProcess:
         return start_process(
@@ -228,7 +229,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
             number,
             Descriptor(lifeline),
             int(maintains and number == 1),
-            text,
+            options_json,
             label=f"pgjobs worker {number} of {count}",
             is_worker=True,
         )

@@ -4,6 +4,9 @@ Each value of ``--tag``, ``--argument`` or ``--text`` becomes a ``Person`` of it
 erased if it matches any of them. With ``--text -``, a list of texts is read from standard input.
 It may be a spreadsheet export, so it is reviewed first: erasing a heading such as "Email" would
 erase other people's jobs.
+
+``prepare`` runs once, and turns the options into persons. It changes nothing, but searches with
+``preview`` to catch mistakes in them. ``handle`` then erases the persons on each shard.
 """
 
 from __future__ import annotations
@@ -96,43 +99,55 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        persons, skipped = _read_persons(options)
+        persons, blank_options = _read_persons(options)
         erasure_list = _read_list(options, may_be_empty=bool(persons))
         if erasure_list and not erasure_list.entries:
-            skipped.append("text")
-        for name in skipped:
+            blank_options.append("text")
+        for name in blank_options:
             self.warn(f"A value of --{name} is blank or null, and is skipped.")
         with showing_progress(self.stderr, "Nothing was changed."):
             for warning in _find_misspellings(persons):
                 self.warn(warning)
             if erasure_list:
                 persons += self._review(erasure_list, persons, chosen_shards(options))
-            # If no value is left, Person() raises the error that asks for one.
-            persons = _split_at_commas(persons or [Person()])
-        return options | {"persons": persons, "skipped_values": tuple(skipped)}
+            if not persons:
+                # Without any value, Person() raises the error that asks for one.
+                persons = [Person()]
+            persons = _split_at_commas(persons)
+        return options | {"persons": persons, "skipped_values": tuple(blank_options)}
 
     def _review(
-        self, erasure_list: ErasureList, others: list[Person], aliases: list[str]
+        self, erasure_list: ErasureList, other_persons: list[Person], aliases: list[str]
     ) -> list[Person]:
-        """Show the matches of each line of a list, and return the persons to erase."""
-        persons = erasure_list.entries
+        """Show the matches of each line of a list, and return the persons to erase.
+
+        Args:
+            other_persons: those that the other options name.
+            aliases: the shards to search.
+
+        Raises:
+            CommandError: a line may be a heading or a title, or has several columns.
+        """
+        persons_by_line = erasure_list.entries
         try:
-            review = ListReview(erasure_list, others, aliases)
+            # This searches all shards for each line's text.
+            review = ListReview(erasure_list, other_persons, aliases)
         except (DatabaseError, OperationError, ShardUnavailable):
-            # The search failed. Go on only if no line needs a review.
-            if unchecked := erasure_list.titles + find_lines_to_check(erasure_list):
-                numbers = ", ".join(map(str, unchecked))
+            # Without the search, go on only if no line needs a review.
+            if unchecked_lines := erasure_list.titles + find_lines_to_check(erasure_list):
+                numbers = ", ".join(map(str, unchecked_lines))
                 self.warn(
                     f"Nothing was changed, because these lines can't be checked: {numbers}. "
                     "If they name people, pass them to --confirm-line."
                 )
                 raise
             # The erasure itself reports the error, after it has erased what it can reach.
-            return list(persons.values())
+            return list(persons_by_line.values())
         review.check_titles()
         for number in sorted(erasure_list.skipped + erasure_list.titles):
             self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
-        for number in persons:
+        for number in persons_by_line:
+            # ``style_func=str`` prints it without the color of an error.
             self.stderr.write(
                 f"Matches of line {number}: {len(review.matches[number]):,}", style_func=str
             )
@@ -141,7 +156,7 @@ class Command(ShardCommand):
         if review.unmatched:
             numbers = ", ".join(map(str, review.unmatched))
             self.warn(f"These lines of the input match no job or schedule: {numbers}.")
-        return list(persons.values())
+        return list(persons_by_line.values())
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
@@ -165,8 +180,9 @@ class Command(ShardCommand):
         result = replace(erasure, skipped_values=options["skipped_values"])
         self.write(result, _format_erasure(erasure), options)
         # Nothing matched if the result is empty, apart from what couldn't be searched.
-        matches = replace(erasure, undecoded=[], unreached=[])
-        if matches == Erasure() and not self.is_interactive(options):
+        has_no_matches = replace(erasure, undecoded=[], unreached=[]) == Erasure()
+        # At a terminal, the preview has already said so.
+        if has_no_matches and not self.is_interactive(options):
             self.warn(_NOTHING_MATCHED)
         self._warn_of_leftovers(erasure)
         self._require_complete(erasure)
@@ -239,31 +255,39 @@ def _describe_doubts(names: list[str]) -> str:
 
 def _read_persons(options: dict[str, Any]) -> tuple[list[Person], list[str]]:
     """Return a person for each option value, and the names of the options with blank values."""
-    arguments = [pair for mapping in options["argument"] for pair in mapping.items()]
-    values: list[dict[str, Any]] = [
-        *({"tag": "" if tag is None else tag} for tag in options["tag"]),
-        *({"arguments": {name: value}} for name, value in arguments),
-        *({"text": text.strip()} for text in options["text"] if text != "-"),
-    ]
+    # The keyword arguments of each Person.
+    all_attributes: list[dict[str, Any]] = []
+    for tag in options["tag"]:
+        all_attributes.append({"tag": "" if tag is None else tag})
+    for arguments in options["argument"]:
+        all_attributes += [{"arguments": {name: value}} for name, value in arguments.items()]
+    for text in options["text"]:
+        if text != "-":
+            all_attributes.append({"text": text.strip()})
     persons = []
-    skipped = []
-    for attributes in values:
-        if blanks := find_blanks(**attributes, is_typed=True):
-            skipped += blanks
+    blank_options = []
+    for attributes in all_attributes:
+        if blanks := find_blanks(**attributes, from_command=True):
+            blank_options += blanks
         else:
             persons.append(Person(**attributes))
     if any(_has_blank_part(person.tag) for person in persons):
-        skipped.append("tag")
-    return persons, skipped
+        blank_options.append("tag")
+    return persons, blank_options
 
 
 def _has_blank_part(tag: str | None) -> bool:
     """Return whether any of several comma-separated tags is blank."""
-    parts = parse_list(tag) if isinstance(tag, str) and "," in tag else []
-    return any(is_blank_tag(part, is_typed=True) for part in parts)
+    return any(is_blank_tag(piece, from_command=True) for piece in _split_if_list(tag))
+
+
+def _split_if_list(value: object) -> list[str]:
+    """Return the pieces between a value's commas, or none unless it is text with a comma."""
+    return parse_list(value) if isinstance(value, str) and "," in value else []
 
 
 def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | None:
+    """Read the list on standard input. Return None unless ``--text -`` was given."""
     confirmed = options["confirm_line"]
     if "-" not in options["text"]:
         if confirmed:
@@ -277,17 +301,20 @@ def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | 
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
-    """Yield a warning for each likely mistake, which the matches of other options would hide."""
+    """Yield a warning for each argument name or tag that matches nothing, and looks misspelled.
+
+    The result wouldn't show such a mistake if another option matches some jobs.
+    """
     parameters = {name for job in registry for name in job.call_signature.parameters}
     parameters |= {name for job in registry for name in task_parameter_names(job.name)}
     for person in persons:
         for name in person.arguments.keys() - parameters:
             # Warn only if nothing matches, because the name may be that of a field in a dataclass
             # or another object that is passed as an argument.
-            if (suggestion := nearest(name, parameters)) and not preview(person).jobs:
+            if (suggestion := nearest(name, parameters)) and not _matches_anything(person):
                 yield f"No job declares the argument {name!r}. Did you mean {suggestion!r}?"
         tag = person.tag
-        if not tag or tag == tag.lower() or preview(person).jobs:
+        if not tag or tag == tag.lower() or _matches_anything(person):
             continue
         if suggestion := _find_lowercase_tag(tag):
             yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
@@ -297,13 +324,15 @@ def _find_lowercase_tag(tag: str) -> str | None:
     """Return a tag that jobs have, such as "user:Ann" or "user:ann" for "User:Ann"."""
     kind, colon, value = tag.partition(":")
     for spelling in dict.fromkeys([kind.lower() + colon + value, tag.lower()]):
-        if preview(Person(tag=spelling)).jobs:
+        if _matches_anything(Person(tag=spelling)):
             return spelling
     return None
 
 
 def _split_at_commas(persons: list[Person]) -> list[Person]:
-    """Split a tag with commas into several tags, unless a job has the whole tag.
+    """Return the persons, and one more for each part of a tag such as "user:1,user:2".
+
+    A value with commas may be one value or a list. It counts as one if it matches as a whole.
 
     Raises:
         CommandError: an argument or a text seems to be several values. Splitting ``1,317`` on a
@@ -313,11 +342,11 @@ def _split_at_commas(persons: list[Person]) -> list[Person]:
     for person in persons:
         result.append(person)
         parts = _split_person(person)
-        if not parts or preview(person).jobs:
+        if not parts or _matches_anything(person):
             continue
         if person.tag:
             result += parts
-        elif any(preview(part).jobs for part in parts):
+        elif any(map(_matches_anything, parts)):
             option = "--text" if person.text else "--argument"
             raise CommandError(
                 f"A value of {option} matches nothing as a whole, but parts of it between commas "
@@ -326,31 +355,38 @@ def _split_at_commas(persons: list[Person]) -> list[Person]:
     return result
 
 
+def _matches_anything(person: Person) -> bool:
+    """Search all jobs and schedules for one person. This is as slow as a dry run."""
+    return bool(preview(person).jobs)
+
+
 def _split_person(person: Person) -> list[Person]:
     """Split a person's value at its commas, and return a person for each part.
 
     Each of this command's persons has a single value: a tag, one argument or a text.
     """
     if person.arguments:
-        ((name, value),) = person.arguments.items()
+        ((argument_name, value),) = person.arguments.items()
     else:
-        name = ""
+        argument_name = ""
         value = person.tag or person.text
-    pieces = parse_list(value) if isinstance(value, str) and "," in value else []
+    pieces = _split_if_list(value)
     # Split any tag, but another value only if each piece looks like an id or an email address.
-    if not (person.tag or all(map(_IDENTIFIER.fullmatch, pieces))):
+    if not person.tag and not all(map(_IDENTIFIER.fullmatch, pieces)):
         return []
     parts = []
-    for part in pieces:
+    for piece in pieces:
+        # Skip a piece that Person refuses, such as a text that is too short.
         with suppress(OperationError):
-            if name:
+            if argument_name:
                 # A piece may have its own name, as in "id=1,other_id=2".
-                has_name = part.find("=") > 0
-                parts.append(Person(arguments=argument(part if has_name else f"{name}={part}")))
+                has_name = piece.find("=") > 0
+                assignment = piece if has_name else f"{argument_name}={piece}"
+                parts.append(Person(arguments=argument(assignment)))
             elif not person.tag:
-                parts.append(Person(text=part))
-            elif not is_blank_tag(part, is_typed=True):
-                parts.append(Person(tag=part))
+                parts.append(Person(text=piece))
+            elif not is_blank_tag(piece, from_command=True):
+                parts.append(Person(tag=piece))
     return parts
 
 

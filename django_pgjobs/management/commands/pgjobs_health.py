@@ -33,6 +33,7 @@ class Command(PrintingCommand):
             self._print_problems(health["problems"])
             # Without shards, the report itself describes the only database.
             for alias, shard in health.get("shards", {"": health}).items():
+                # A shard that couldn't be read has no vitals.
                 if "vitals" in shard:
                     self.stdout.write(f"\n-- {alias}" if alias else "")
                     self._print_state(shard)

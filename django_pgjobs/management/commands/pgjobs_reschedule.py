@@ -33,6 +33,7 @@ class Command(MatchingCommand[Rescheduling]):
     def report(self, results: list[Rescheduling], options: dict[str, Any]) -> None:
         total = Rescheduling.sum(results)
         # Rescheduling changes a job's status, so it can match two of the listed statuses in turn.
+        # Remove the duplicates in place, because the result is frozen.
         total.rescheduled[:] = dict.fromkeys(total.rescheduled)
         lines = [f"rescheduled: {len(total.rescheduled)}"]
         for label, ids in (

@@ -82,7 +82,7 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def execute(self, *args: Any, **options: Any) -> Any:
-        if any(map(options.get, _ACTIONS)):
+        if any(options.get(name) for name in _ACTIONS):
             check_tenant_keyword(options)
         return super().execute(*args, **options)
 
@@ -109,6 +109,7 @@ class Command(ShardCommand):
             answers = outage.answers
         rows = list(chain.from_iterable(answers.values()))
         distinct_names = {name for name, _tenant, _enabled in rows}
+        # A name is unique within its tenant, so a repeated one belongs to several tenants.
         if len(rows) > len(distinct_names):
             tenants = len({tenant for _, tenant, _ in rows})
             paused = sum(not enabled for _, _, enabled in rows)
@@ -227,17 +228,17 @@ def _resolve_names(texts: list[str], known_names: set[str]) -> list[str]:
         # A name may contain a comma.
         typed_names += [text] if text in known_names else parse_list(text)
     for name in typed_names:
-        close = sorted(
+        matches = sorted(
             full_name
             for full_name in known_names
             if f".{full_name}".lower().endswith(f".{name}".lower())
         )
         if name in known_names:
             names.append(name)
-        elif len(close) == 1:
-            names.append(close[0])
-        elif close:
-            problems.append(f"{name!r} matches several schedules: {', '.join(close)}.")
+        elif len(matches) == 1:
+            names.append(matches[0])
+        elif matches:
+            problems.append(f"{name!r} matches several schedules: {', '.join(matches)}.")
         else:
             problems.append(_explain_unknown(name, known_names))
     if problems or not names:

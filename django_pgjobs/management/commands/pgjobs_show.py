@@ -49,6 +49,7 @@ class Command(ShardCommand):
         )
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        # Decide this before the ids are divided among shards, so that all print the same format.
         return options | {"is_list": len(options["id"]) > 1}
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -68,7 +69,8 @@ class Command(ShardCommand):
         jobs = list(facts_by_id.values())
         if not options["json"]:
             for index, facts in enumerate(jobs):
-                self.stdout.write("\n" if index else "", ending="")
+                separator = "\n" if index else ""
+                self.stdout.write(separator, ending="")
                 self._print(_prepare_for_display(facts))
         elif options["is_list"] or jobs:
             self.stdout.write(as_json(jobs if options["is_list"] else jobs[0]))
@@ -105,6 +107,7 @@ class Command(ShardCommand):
         if output:
             title = "output (cut at its size limit)" if output.get("is_cut") else "output"
             self.stdout.write(f"\n{title}:\n{printable(output['text'])}")
+        # The job's own log may be that of its last attempt. Don't print it twice.
         if log not in logs.values():
             logs["log"] = log
         for title, text in logs.items():

@@ -20,6 +20,7 @@ class Command(ShardCommand):
         add_ids_argument(parser, "One or more job ids.")
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        # Decide this before the ids are divided among shards, so that all print the same format.
         return options | {"is_list": len(options["id"]) > 1}
 
     def handle(self, *args: Any, **options: Any) -> None:
