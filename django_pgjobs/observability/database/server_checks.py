@@ -43,7 +43,7 @@ STALE_AFTER: Final = timedelta(minutes=3)
 
 
 def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[Check]:
-    """Check the server and its sessions. For ``names_all_locks``, see ``check_locks``."""
+    """Check the server and its sessions. ``names_all_locks`` also reports recent locks."""
     return [
         _check_vacuum(state),
         check_locks(state, names_all=names_all_locks),
@@ -205,7 +205,7 @@ def _lock_finding(blocker: Blocker, age: timedelta) -> Finding:
 
 
 def _check_replication_slots(state: ServerState) -> Check:
-    keep = configure_server(
+    cap_retained_wal = configure_server(
         _("Prevent this in the future"),
         _("PostgreSQL will invalidate a slot that falls further behind than this."),
         max_slot_wal_keep_size="'50GB'",
@@ -220,7 +220,7 @@ def _check_replication_slots(state: ServerState) -> Check:
                 _("Replication slot %(name)s is unused.") % {"name": slot.name},
                 _("It retains %(size)s of WAL, which may fill the disk.")
                 % {"size": filesizeformat(slot.bytes)},
-                (_drop_slot(slot.name), keep),
+                (_drop_slot(slot.name), cap_retained_wal),
             )
             for slot in state.unused_slots
             if slot.bytes > MAX_RETAINED_WAL

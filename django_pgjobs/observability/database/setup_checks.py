@@ -39,6 +39,7 @@ def check_setup(state: DatabaseState) -> list[Check]:
 
 
 def _check_sessions(state: DatabaseState) -> Check:
+    # This is set only if our role can't see the sessions of other roles.
     role = state.restricted_role
     step = Step(
         _("Grant access"),
@@ -112,6 +113,7 @@ def _check_memory(state: DatabaseState) -> Check:
     # Both settings are in kilobytes.
     sizes = {name: 1024 * size for name, size in sorted(state.memory.items()) if size > 0}
     needed = max(_MIN_VACUUM_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
+    # Advise twice the need, and at least 256 MB.
     advised = f"'{max(256, 2 * needed // 2**20)}MB'"
     summary = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
     return Check(

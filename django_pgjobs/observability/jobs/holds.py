@@ -166,15 +166,15 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
     spare = 0
     if limit and limit.per_period:
         spare = max(0, limit.per_period - (job.held_cost or 1))
-    free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
+    capacity = read_limit_capacity(connection, LIMIT + gate, spare=spare)
     shortage = None
-    if limit is not None and free is not None:
-        shortage = _explain_shortage(job, limit, free)
-    if free is not None and free.exhausted_for:
-        hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
+    if limit is not None and capacity is not None:
+        shortage = _explain_shortage(job, limit, capacity)
+    if capacity is not None and capacity.exhausted_for:
+        hold = _explain_exhaustion(job, gate, now, capacity.exhausted_for)
         # ``opens_in`` is the time until the rate limit has room. If that is after the end of the
         # exhaustion, say that instead.
-        if shortage and free.opens_in and free.opens_in > free.exhausted_for:
+        if shortage and capacity.opens_in and capacity.opens_in > capacity.exhausted_for:
             return replace(hold, details=shortage)
         return hold
     details = shortage or _explain_position(connection, job)
@@ -220,7 +220,7 @@ def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, remaining: tim
     return Hold(text % values, details % values)
 
 
-def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> str | None:
+def _explain_shortage(job: ActiveJob, limit: LimitRule, capacity: LimitCapacity) -> str | None:
     """Explain why a limit has no capacity for a job; return None if it has enough."""
     cost = job.held_cost or 1
     if limit.is_key_paused:
@@ -232,19 +232,22 @@ def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> 
         return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
     # ``seats`` are the free permits of the concurrency limit, and ``uses`` those of the rate
     # limit. A job that costs more than the whole limit needs only all of its permits.
-    if free.seats is not None and free.seats < min(cost, limit.concurrency or cost):
+    if capacity.seats is not None and capacity.seats < min(cost, limit.concurrency or cost):
         return _(
             "The limit allows a concurrency of %(most)d and is held by: %(jobs)s. Check those "
             "jobs, or raise the limit in the admin, under Limits."
-        ) % {"most": limit.concurrency, "jobs": ", ".join(f"#{holder}" for holder in free.inside)}
-    if free.uses is not None and free.uses < min(cost, limit.per_period or cost):
+        ) % {
+            "most": limit.concurrency,
+            "jobs": ", ".join(f"#{holder}" for holder in capacity.inside),
+        }
+    if capacity.uses is not None and capacity.uses < min(cost, limit.per_period or cost):
         return _(
             "The rate limit is %(most)d per %(period)s, and capacity frees up in %(time)s. You "
             "can raise it in the admin, under Limits."
         ) % {
             "most": limit.per_period,
             "period": rounded_duration(limit.period),
-            "time": rounded_duration(free.opens_in),
+            "time": rounded_duration(capacity.opens_in),
         }
     return None
 

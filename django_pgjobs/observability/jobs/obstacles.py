@@ -270,6 +270,7 @@ def explain_jobs_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     tenant = format_tenant(job.tenant_id)
     if job.held_by and job.tenant_id:
         text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)s.")
+        # The tenant ends the sentence, and a name such as "Acme Inc." has its own period.
         tenant = tenant.removesuffix(".")
     elif job.held_by:
         text = _("Job #%(job)d is in line behind %(jobs)s.")

@@ -41,6 +41,7 @@ def steps_of(job: BaseJob) -> QuerySet[JobStep]:
 def find_waits(jobs: Iterable[BaseJob]) -> dict[int, JobStep]:
     """Return the first step that each suspended job is waiting in, by job id."""
     ids = [job.pk for job in jobs if job.status == JobStatus.RETRYABLE]
+    # In descending order, so that a job's first step overwrites its later ones.
     return {step.job_id: step for step in current_waits(job_id__in=ids).order_by("-position")}
 
 
