@@ -162,8 +162,6 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         title=_("Audit log"),
         parents=(),
         form=form,
-        shows_only_people=hides_code_entries,
-        # The same, under the name that a site's copy of the template may read.
         is_of_people=hides_code_entries,
         shows_origins=shows_origins,
         actors=sorted({actor for actor, _action in actors_and_actions} | {actor_name(None)}),

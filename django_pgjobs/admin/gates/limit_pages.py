@@ -75,17 +75,16 @@ class BreakerSummary:
 
 @dataclass(frozen=True, slots=True)
 class LimitSummary:
-    """A row of the limit table. ``used`` spells out its usage, such as "3 of 5 running"."""
+    """A row of the limit table.
+
+    ``part`` is the fraction of the limit that is in use, and ``used`` spells that out, as in
+    "3 of 5 running".
+    """
 
     row: LimitRow
-    fraction_used: float
+    part: float
     used: str
     key_label: str
-
-    @property
-    def part(self) -> float:
-        """``fraction_used``, under the name that a site's copy of the template may read."""
-        return self.fraction_used
 
     @property
     def is_paused(self) -> bool:
@@ -331,4 +330,4 @@ def _summarize_limit(row: LimitRow, key_label: str) -> LimitSummary:
         usages.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
     fullest = max((fraction for fraction, _text in usages), default=0.0)
     usage = ", ".join(text for _fraction, text in usages) or _("unlimited")
-    return LimitSummary(row, fraction_used=fullest, used=usage, key_label=key_label)
+    return LimitSummary(row, part=fullest, used=usage, key_label=key_label)

@@ -85,8 +85,7 @@ class Sources:
             "sees_history": self.history is not None,
             "sees_releases": self.sees_releases,
             "sees_all": self.sees_all,
-            "has_unfinished_counts": self.unfinished is not None,
-            # The same, under the name that a site's copies of the templates may read.
+            # Whether the unfinished jobs could be counted.
             "is_counted": self.unfinished is not None,
             "more": "+" if self.unfinished and self.unfinished.has_more else "",
         }

@@ -80,7 +80,7 @@ class JobAction(Confirmation[BaseJob]):
         statuses: the job's page offers the action in these statuses.
         run: performs it, given the user, the job and the form's cleaned data.
         paragraphs: shown above the form.
-        needs_confirmation: whether its button opens the confirmation page instead of posting.
+        is_asking: whether its button opens the confirmation page instead of posting.
         needs_payloads: whether it also requires the permission to view payloads.
         is_main: whether its button stands out, although it opens the confirmation page.
         is_minor: whether it is left out of the buttons next to the headline.
@@ -90,7 +90,7 @@ class JobAction(Confirmation[BaseJob]):
     statuses: frozenset[JobStatus]
     run: Callable[[User, BaseJob, dict[str, Any]], Result]
     paragraphs: tuple[object, ...] = ()
-    needs_confirmation: bool = True
+    is_asking: bool = True
     needs_payloads: bool = False
     is_main: bool = False
     is_minor: bool = False
@@ -101,11 +101,6 @@ class JobAction(Confirmation[BaseJob]):
         """The last part of its URL."""
         # Compare labels, because this may be a copy that ``replace()`` has made.
         return next(name for name, find in JOB_ACTIONS.items() if find().label is self.label)
-
-    @property
-    def is_asking(self) -> bool:
-        """``needs_confirmation``, under the name that a site's copy of ``job.html`` may read."""
-        return self.needs_confirmation
 
     @property
     def is_redrive(self) -> bool:
@@ -310,11 +305,11 @@ def actions_for_job(
         # A retry and "Run now" usually post at once. In these cases they ask for confirmation.
         if action is REDRIVE and is_restarted:
             # A retry may duplicate the newer job's work.
-            yield replace(action, needs_confirmation=True), url
+            yield replace(action, is_asking=True), url
         elif action is REDRIVE and has_steps:
-            yield replace(action, needs_confirmation=True, is_main=not repeats_failure), url
+            yield replace(action, is_asking=True, is_main=not repeats_failure), url
         elif action is RUN and is_suspended:
-            yield replace(action, needs_confirmation=True), url
+            yield replace(action, is_asking=True), url
         else:
             yield action, url
 
@@ -392,14 +387,14 @@ REDRIVE: Final[JobAction] = _RedriveAction(
     permission=operations.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
-    needs_confirmation=False,
+    is_asking=False,
 )
 RUN: Final[JobAction] = _RunNowAction(
     label=gettext_lazy("Run now"),
     permission=RESCHEDULE_JOB,
     statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
     run=_run_now,
-    needs_confirmation=False,
+    is_asking=False,
 )
 INSPECT: Final[JobAction] = JobAction(
     label=gettext_lazy("Show stack and log"),
@@ -407,7 +402,7 @@ INSPECT: Final[JobAction] = JobAction(
     statuses=frozenset({JobStatus.RUNNING}),
     run=_inspect,
     form=forms.Form,
-    needs_confirmation=False,
+    is_asking=False,
 )
 CANCEL: Final[JobAction] = _CancelAction(
     label=gettext_lazy("Cancel job"),

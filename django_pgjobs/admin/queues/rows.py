@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from operator import attrgetter
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -59,7 +58,9 @@ class QueueRow:
         address: the URL of its page.
         pending: the URL of its pending jobs.
         running: the URL of its running jobs.
-        pause_or_resume_url: the URL of the page that pauses or resumes it.
+        retried: the URL of its jobs that are waiting for a retry.
+        dead_url: the URL of its dead jobs.
+        switch: the URL of the page that pauses or resumes it.
         blocked: the number of jobs blocked by a gate, which do not count as pending.
     """
 
@@ -68,9 +69,9 @@ class QueueRow:
     address: str
     pending: str
     running: str
-    retrying_url: str
+    retried: str
     dead_url: str
-    pause_or_resume_url: str
+    switch: str
     blocked: Count
 
     @property
@@ -79,7 +80,7 @@ class QueueRow:
         return (self.state.oldest_pending_age or timedelta(0)) > self.state.target
 
     @property
-    def enqueued_per_minute(self) -> float | None:
+    def came(self) -> float | None:
         """Jobs enqueued per minute, or None if unknown."""
         return self.hour.arrived_per_minute if self.hour else 0
 
@@ -97,11 +98,6 @@ class QueueRow:
     def dead(self) -> int:
         """The number of jobs that died in the last hour."""
         return sum(self.hour.dead) if self.hour else 0
-
-    # The names that a site's copies of the templates may read.
-    came = enqueued_per_minute
-    retried = property(attrgetter("retrying_url"))
-    switch = property(attrgetter("pause_or_resume_url"))
 
 
 def queue_rows(
@@ -136,9 +132,9 @@ def queue_row(state: QueueState, figures: QueueFigures, request: HttpRequest) ->
         address=admin_url(request, "queueconfig", "change", name),
         pending=admin_url(request, "activejob", status="pending", queue=name),
         running=admin_url(request, "activejob", status="running", queue=name),
-        retrying_url=admin_url(request, "activejob", status="failed", queue=name),
+        retried=admin_url(request, "activejob", status="failed", queue=name),
         dead_url=admin_url(request, "activejob", status="dead", queue=name),
-        pause_or_resume_url=admin_url(
+        switch=admin_url(
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name
         ),
     )
