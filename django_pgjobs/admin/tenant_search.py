@@ -19,7 +19,7 @@ from ..conf import get_settings
 from ..observability import tenant_names
 from ..observability.tenant_keys import read_tenant_labels
 from ..observability.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
-from ..observability.typed_tenants import find_string_tenant
+from ..observability.typed_tenants import find_tenant_by_key
 from ..shards import shard_of_tenant
 from ..translation import gettext as _
 from .common.base import BIGINT, ExtraPagesAdmin, may_see_payloads
@@ -49,7 +49,7 @@ def show_matches(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         # Add the tenant whose id or string key is the text, if the user may see it.
         if (by_id := find_tenant_id(text)) is not None and may_access_tenant(request.user, by_id):
             matches = list(dict.fromkeys([by_id, *matches]))
-        if by_key := find_string_tenant(text, tenant_scope(request.user)):
+        if by_key := find_tenant_by_key(text, tenant_scope(request.user)):
             matches = list(dict.fromkeys([*matches, by_key]))
     urls = {
         tenant: with_shard(tenant_url(request, tenant), shard_of_tenant(tenant))

@@ -125,7 +125,7 @@ def _build_renamed_row(
         raise _Refused(UNENCRYPTED)
     key = job.idempotency_key
     try:
-        if source and key == source.unique_key_of(encode_value(arguments, "arguments")):
+        if source and key == source.derive_unique_key(encode_value(arguments, "arguments")):
             # The key came from the old job's unique_by, not from the caller. Drop it, so that the
             # new job derives its own.
             key = None
@@ -134,7 +134,7 @@ def _build_renamed_row(
         is_converted = source is not None and source.schema is target.schema
         bound = target.bind_again(arguments, arguments if is_converted else {})
         encoded_arguments = encode_value(bound, "arguments")
-        if target.group_of(encoded_arguments) not in {None, job.group_key}:
+        if target.derive_group_key(encoded_arguments) not in {None, job.group_key}:
             raise _Refused(OTHER_GROUP)
         if is_dry_run and referenced_files(job.payload):
             # Return only the key. Building the row would write its large arguments to the storage.
@@ -143,7 +143,7 @@ def _build_renamed_row(
                 tenant_id=job.tenant_id,
                 payload="",
                 meta=None,
-                idempotency_key=key or target.unique_key_of(encoded_arguments),
+                idempotency_key=key or target.derive_unique_key(encoded_arguments),
             )
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):

@@ -108,8 +108,8 @@ class PgJobsBackend(BaseTaskBackend):
     ) -> TaskResult[..., Any]:
         """Insert the job of a task without a unique key, and send ``task_enqueued``."""
         # Commit together with what the receivers write, so no worker starts before they have run.
-        block = partial(transaction.atomic, using=get_connection().alias, savepoint=False)
-        with fast_enqueue(job, block=block) as written:
+        around_all = partial(transaction.atomic, using=get_connection().alias, savepoint=False)
+        with fast_enqueue(job, around_all=around_all) as written:
             # The job has no idempotency or unique key, so it is always inserted.
             inserted = cast(InsertedJob, written)
             result = new_result(

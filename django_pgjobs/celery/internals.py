@@ -155,7 +155,7 @@ def build_tracer(task: Any, hostname: str) -> Any:
     return trace.build_tracer(task.name, task, task.app.loader, hostname, app=task.app)
 
 
-def tracer_of(task: Any) -> Any:
+def get_worker_tracer(task: Any) -> Any:
     """Return the tracer that Celery's worker has built for a task."""
     return task.__trace__
 

@@ -55,7 +55,7 @@ class TaskLifecycle(Lifecycle):
         """Return whether the task lacks ``acks_late``, so that its job has only one attempt."""
         return max_attempts == 1
 
-    def amend(
+    def amend_ending(
         self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
     ) -> UnsuccessfulEnding:
         """Store a retry's message, and skip the hook for an error that Celery has dealt with."""

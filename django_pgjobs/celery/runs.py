@@ -148,7 +148,7 @@ class TaskRun:
             vars(error)[IS_IN_THROWS] = is_in_throws
             if is_in_throws or isinstance(error, Reject):
                 vars(error)[IS_EXPECTED] = True
-            raise_reported(self.context, error)
+            raise_final_error(self.context, error)
 
 
 def _note_stuck_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
@@ -173,7 +173,7 @@ def _note_stuck_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> 
 signals.task_postrun.connect(_note_stuck_chord)
 
 
-def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
+def raise_final_error(context: JobContext, error: BaseException) -> NoReturn:
     """End the job with an error that Celery has already reported."""
     mark_final_error(context, error)
     raise error

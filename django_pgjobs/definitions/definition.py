@@ -279,7 +279,7 @@ class JobDefinition:
         """Return the keys of the payload that ``by_name`` reads these arguments from."""
         return tuple(names)
 
-    def receiver_of(self, name: str) -> Callable[..., Any]:
+    def annotation_source(self, name: str) -> Callable[..., Any]:
         """Return the function or schema that has the annotation of an argument."""
         return self.receiver
 
@@ -293,13 +293,13 @@ class JobDefinition:
             return {}
         return self._defaults | self.by_name(encoded_arguments(payload, {}))
 
-    def group_of(self, payload: str) -> str | None:
+    def derive_group_key(self, payload: str) -> str | None:
         """Return the group key derived from a job's arguments, if any."""
         if not self.group_by:
             return None
         return named_key(self.encoded_arguments(payload), self.group_by)
 
-    def unique_key_of(self, payload: str) -> str | None:
+    def derive_unique_key(self, payload: str) -> str | None:
         """Return the idempotency key derived from a job's arguments, if any."""
         if not self.unique_by:
             # None means that the job isn't unique. With an empty unique_by, all share one key.
@@ -342,7 +342,7 @@ class JobDefinition:
         """Replace models, dataclasses and enum members with data, or raise InvalidPayload."""
         return {name: to_storable(self.receiver, name, value) for name, value in arguments.items()}
 
-    def rebuilt(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    def rebuild_arguments(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Reverse ``storable``, or raise InvalidPayload if the data no longer fits."""
         return {name: rebuild(self.receiver, name, value) for name, value in arguments.items()}
 
@@ -375,7 +375,7 @@ class JobDefinition:
         each pass of the schema changes it.
         """
         unchanged = {name for name, value in arguments.items() if stored.get(name, ...) == value}
-        arguments = self.rebuilt(arguments)
+        arguments = self.rebuild_arguments(arguments)
         # Apply the schema, and find the unedited arguments that it changes.
         valid = self.bind((), arguments)
         kept = {
@@ -395,7 +395,7 @@ class JobDefinition:
         try:
             self.signature.bind(**arguments)
         except TypeError as error:
-            return self.misfit(arguments, error)
+            return self.binding_error(arguments, error)
         return None
 
     def _bound(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
@@ -411,9 +411,9 @@ class JobDefinition:
         try:
             return flatten(self.signature.bind(*args, **kwargs))
         except TypeError as error:
-            raise self.misfit(kwargs, error) from None
+            raise self.binding_error(kwargs, error) from None
 
-    def misfit(
+    def binding_error(
         self, names: Iterable[str], error: TypeError, signature: inspect.Signature | None = None
     ) -> InvalidPayload:
         """Convert the TypeError from binding the keyword arguments ``names`` to InvalidPayload.

@@ -16,7 +16,7 @@ from typing import Any
 from ..exceptions import InvalidPayload
 from .arguments.codec import TUPLE, split_tag
 from .arguments.signatures import read_signature
-from .arguments.task_arguments import ARGS, KWARGS, WRAPPER, is_wrapped, name_arguments
+from .arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped, name_arguments
 from .arguments.typed_text import format_input_text
 from .definition import JobDefinition
 
@@ -60,13 +60,13 @@ class DjangoTaskDefinition(JobDefinition):
             if _is_positional(parameter)
         ]
 
-    def receiver_of(self, name: str) -> Callable[..., Any]:
+    def annotation_source(self, name: str) -> Callable[..., Any]:
         """Return the task's function, unless the name is ``args`` or ``kwargs``."""
-        return self.receiver if name in WRAPPER else self.task_function
+        return self.receiver if name in TASK_PAYLOAD_KEYS else self.task_function
 
     def stored_names(self, names: Iterable[str]) -> tuple[str, ...]:
         """Return both keys of the payload, because an argument may be under either."""
-        return WRAPPER if any(names) else ()
+        return TASK_PAYLOAD_KEYS if any(names) else ()
 
     def by_name(self, stored: Mapping[str, Any]) -> dict[str, Any]:
         """Turn ``{"args": [7], "kwargs": {"to": "a"}}`` into ``{"order_id": 7, "to": "a"}``.
@@ -95,7 +95,7 @@ class DjangoTaskDefinition(JobDefinition):
             inspect.Parameter.VAR_POSITIONAL,
             inspect.Parameter.VAR_KEYWORD,
         }
-        if takes_any_arguments or parameters.keys() & WRAPPER:
+        if takes_any_arguments or parameters.keys() & TASK_PAYLOAD_KEYS:
             return False
         return self.by_name(stored).keys() <= parameters.keys()
 
@@ -125,7 +125,7 @@ class DjangoTaskDefinition(JobDefinition):
         try:
             self.call_signature.bind(*values, **named)
         except TypeError as error:
-            raise self.misfit(kwargs, error, self.call_signature) from None
+            raise self.binding_error(kwargs, error, self.call_signature) from None
         return {ARGS: values, KWARGS: named}
 
     def find_call_error(self, args: Any = (), kwargs: Any = None) -> InvalidPayload | None:
@@ -136,7 +136,7 @@ class DjangoTaskDefinition(JobDefinition):
             self.call_signature.bind(*args, **(kwargs or {}))
         except TypeError as error:
             names = kwargs if isinstance(kwargs, Mapping) else ()
-            return self.misfit(names, error, self.call_signature)
+            return self.binding_error(names, error, self.call_signature)
         return None
 
     def _as_json(self, name: str, value: Any) -> Any:

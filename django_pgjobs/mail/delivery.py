@@ -199,7 +199,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         try:
             count = backend.send_messages([message])
             # Raise if the backend sent nothing because it missed an attribute that wasn't queued.
-            message.check_count(count)
+            message.raise_if_skipped_for_dropped(count)
         except Exception as caught:
             error = caught
     finally:

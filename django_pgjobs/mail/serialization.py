@@ -178,7 +178,7 @@ class StoredMessage(EmailMultiAlternatives):
             name,
         )
 
-    def check_count(self, sent: int | None) -> None:
+    def raise_if_skipped_for_dropped(self, sent: int | None) -> None:
         """Raise InvalidPayload if a dropped attribute may be why the backend sent nothing."""
         if sent == 0 and self._missed_attributes:
             names = sorted(self._missed_attributes)

@@ -221,7 +221,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
         CommandError: the tables are missing or outdated.
     """
     _require_threads()
-    options_json = _to_text(options)
+    options_json = _encode_options(options)
 
     def start(number: int, lifeline: int) -> ChildProcess:
         return start_process(
@@ -278,7 +278,7 @@ def _require_threads() -> None:
         raise CommandError(problem)
 
 
-def _to_text(options: WorkerOptions) -> str:
+def _encode_options(options: WorkerOptions) -> str:
     names = [field.name for field in dataclasses.fields(options) if field.name != "settings"]
     return json.dumps({name: getattr(options, name) for name in names})
 

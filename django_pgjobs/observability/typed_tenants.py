@@ -19,7 +19,7 @@ from ..definitions.tenancy.arguments import hashes_digits
 from ..exceptions import ShardUnavailable
 from ..models import CompletedJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
-from ..parsing.tenants import tenant_of_text
+from ..parsing.tenants import hash_text_key
 from ..shards import ask_each
 from .tenant_names import (
     AmbiguousName,
@@ -51,12 +51,12 @@ def read_tenant(text: str, among: Collection[int] | None = None) -> int:
     return tenant
 
 
-def find_string_tenant(text: str, among: Collection[int] | None) -> int | None:
+def find_tenant_by_key(text: str, among: Collection[int] | None) -> int | None:
     """Return the known tenant whose key is ``text``, for a search."""
     if not text or (text.isdecimal() and not any(map(hashes_digits, registry))):
         # Most projects have no keys that are digits, and are spared the queries.
         return None
-    tenant = tenant_of_text(text)
+    tenant = hash_text_key(text)
     return tenant if _is_known(tenant, among) else None
 
 
@@ -65,7 +65,7 @@ def _read_key(text: str, among: Collection[int] | None, error: ParseError) -> in
     key = text.removeprefix(TEXT_PREFIX)
     if not key:
         raise error
-    tenant = tenant_of_text(key)
+    tenant = hash_text_key(key)
     has_prefix = key != text
     if has_prefix or _is_known(tenant, among):
         return tenant
@@ -82,7 +82,7 @@ def _is_key_rather_than_id(text: str, number: int, among: Collection[int] | None
     """Return whether digits are the key of a known tenant, and the id of none."""
     if not text.isdecimal() or number == 0:
         return False
-    return find_string_tenant(text, among) is not None and not _is_known(number, among)
+    return find_tenant_by_key(text, among) is not None and not _is_known(number, among)
 
 
 def _is_known(tenant: int, among: Collection[int] | None) -> bool:

@@ -12,7 +12,7 @@ from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import pickled_with
 from ..definitions.attempts.faults import blaming
-from ..definitions.tenancy.keys import key_of_tenant
+from ..definitions.tenancy.keys import resolve_tenant_key
 from ..parsing.tenants import TenantKey
 from ..schema.faults import Fault
 
@@ -72,7 +72,7 @@ class Event:
         Raises:
             TenantKeyUnknown: Only the hash of the key is known.
         """
-        return key_of_tenant(self.tenant_id, self._tenant_key)
+        return resolve_tenant_key(self.tenant_id, self._tenant_key)
 
     def as_json(self) -> str:
         """Return the event as JSON. The text is the same in every delivery."""

@@ -85,10 +85,10 @@ def tenant_id_with_key(value: Any) -> Any:
     if isinstance(value, UUID):
         return HashedTenant.of(value)
     value = plain(value)
-    return tenant_of_text(value) if isinstance(value, str) and _is_unambiguous(value) else value
+    return hash_text_key(value) if isinstance(value, str) and _is_unambiguous(value) else value
 
 
-def tenant_of_text(text: str) -> HashedTenant:
+def hash_text_key(text: str) -> HashedTenant:
     """Return the tenant of a string key. A UUID is the same tenant as its text, in either case."""
     return HashedTenant.of(UUID(text) if re.fullmatch(UUID_TEXT, text) else text)
 

@@ -25,7 +25,7 @@ from .enqueueing import enqueue_one
 from .gates.links import check_duplicates_are_members
 from .guards.unapplied import warn_unapplied
 from .handles.enqueued import Batch, EnqueuedJob
-from .keys.throttle import RESERVED
+from .keys.throttle import RESERVED_ID
 from .keys.unique import as_batch_callback, is_throttled
 from .pipeline import run_pipeline
 
@@ -84,9 +84,9 @@ def _add_callback(
     """Insert a callback unless it is a duplicate.
 
     ``reservation`` is None unless the callback has tried to reserve its key. Its id is then
-    ``RESERVED`` if that worked, and otherwise that of the existing job with the key.
+    ``RESERVED_ID`` if that worked, and otherwise that of the existing job with the key.
     """
-    if reservation and reservation.id != RESERVED:
+    if reservation and reservation.id != RESERVED_ID:
         check_duplicates_are_members(connection, [(reservation.id, job)])
         return
     # A callback's unique key (shared_key) covers the batch's members, so it can't have a duplicate

@@ -33,7 +33,7 @@ from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 from ..definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
-from ..definitions.schedules.tasks import definition_to_declare, schedule_options_of
+from ..definitions.schedules.tasks import definition_to_declare, read_task_schedule_options
 from ..exceptions import InvalidHandler, InvalidSchedule
 from ..parsing import Duration
 from ..parsing.suggestions import suggest
@@ -256,7 +256,7 @@ def schedule(
         definition = job.definition
     elif is_task(job):
         definition = definition_to_declare(job)
-        options = schedule_options_of(job, definition, arguments) | options
+        options = read_task_schedule_options(job, definition, arguments) | options
     else:
         raise InvalidSchedule(
             f"schedule() takes a function decorated with @job or @task, not {job!r}."

@@ -35,7 +35,7 @@ from ..store.enqueue import (
 )
 from .enqueue_requests import EnqueueRequest
 from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_copy
-from .guards.secrets import safeguard, safeguard_meta
+from .guards.secrets import check_meta_for_secrets, protect_arguments
 from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
 from .keys.next_runs import classify_self_enqueue
@@ -94,7 +94,7 @@ def new_job(
         to_aware_utc(options.expires) if isinstance(options.expires, datetime) else None
     )
     job.idempotency_key = options.idempotency_key
-    job.group_key = options.group or definition.group_of(payload)
+    job.group_key = options.group or definition.derive_group_key(payload)
     job.meta = encode_meta(
         options,
         meta,
@@ -117,9 +117,9 @@ def new_job(
         classify_self_enqueue(job, definition, options)
     # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
     # and the group are derived from the plaintext.
-    job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
+    job.payload = protect_arguments(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
-        safeguard_meta(job.meta, definition.name)
+        check_meta_for_secrets(job.meta, definition.name)
     # A tenant that is a UUID or a string is stored as a hash, so keep the original in meta.
     if tenant >= SMALLEST_HASH or type(tenant) is HashedTenant:
         job.meta = meta_with_key(job.meta, key_to_store(tenant, definition))
@@ -164,7 +164,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
         return enqueue_all([job])[0]
     with on_common_shard([job]) if get_settings().shards else nullcontext():
         around_insert = partial(_savepoint_if_grouped, job)
-        with fast_enqueue(job, block=around_insert) as inserted:
+        with fast_enqueue(job, around_all=around_insert) as inserted:
             if inserted is not None:
                 return EnqueuedJob(inserted.id, job.job_name, created=True)
             # The key is taken. Look for the existing job, which becomes request.result.

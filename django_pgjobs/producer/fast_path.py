@@ -50,48 +50,52 @@ def fits_fast_path(job: NewJob) -> bool:
 
 @contextmanager
 def fast_enqueue(
-    job: NewJob, *, block: _ContextFactory = nullcontext, scope: _ContextFactory = nullcontext
+    job: NewJob,
+    *,
+    around_all: _ContextFactory = nullcontext,
+    around_queries: _ContextFactory = nullcontext,
 ) -> Iterator[InsertedJob | None]:
     """Check a job's quotas and insert it on the current shard. Yield None if its key is taken.
 
     Args:
         job: a job that fits the fast path.
-        block: entered once, around the insert and the body of the ``with`` statement. Django's
-            task backend passes an atomic block, so that its signal's receivers commit with the
-            job. The quota check comes before it, because an error in an atomic block without a
-            savepoint would break the caller's transaction.
-        scope: entered around the quota check, and again around the insert. Celery's transport
-            passes one that selects its connection, and sets the tenant for row-level security.
+        around_all: entered once, around the insert and the body of the ``with`` statement.
+            Django's task backend passes an atomic block, so that its signal's receivers commit
+            with the job. The quota check comes before it, because an error in an atomic block
+            without a savepoint would break the caller's transaction.
+        around_queries: entered around the quota check, and again around the insert. Celery's
+            transport passes one that selects its connection, and sets the tenant for row-level
+            security.
     """
     if get_settings().quotas:
-        with scope():
+        with around_queries():
             check_quotas([job])
-    with block():
-        yield insert_one(job, scope)
+    with around_all():
+        yield insert_one(job, around_queries)
 
 
-def insert_one(job: NewJob, scope: _ContextFactory = nullcontext) -> InsertedJob | None:
+def insert_one(job: NewJob, around_queries: _ContextFactory = nullcontext) -> InsertedJob | None:
     """Insert one job, and notify a worker if needed. Return None if its key is taken.
 
-    That takes one statement. The queries run inside ``scope``, and the project's span processors
-    outside it.
+    That takes one statement. The queries run inside ``around_queries``, and the project's span
+    processors outside it.
     """
     hint_if_no_worker()
     if get_settings().tracing is None:
-        with scope():
+        with around_queries():
             inserted = _insert_and_wake(job)
     else:
-        inserted = _insert_traced(job, scope)
+        inserted = _insert_traced(job, around_queries)
     if inserted is not None:
         note_enqueue([inserted.id])
     return inserted
 
 
-def _insert_traced(job: NewJob, scope: _ContextFactory) -> InsertedJob | None:
+def _insert_traced(job: NewJob, around_queries: _ContextFactory) -> InsertedJob | None:
     # OpenTelemetry is an optional dependency.
     from ..definitions.attempts.tracing import sending  # noqa: PLC0415
 
-    with sending([job]) as (span, (traced,)), scope():
+    with sending([job]) as (span, (traced,)), around_queries():
         inserted = _insert_and_wake(traced)
         if inserted is not None:
             span.set_attribute("messaging.message.id", str(inserted.id))

@@ -365,4 +365,4 @@ def _key_from_arguments(definition: JobDefinition, arguments: dict[str, Any]) ->
         )
     limit = get_settings().max_stored_payload_bytes
     stored = definition.storable(arguments)
-    return definition.unique_key_of(encode_payload(stored, max_bytes=limit))
+    return definition.derive_unique_key(encode_payload(stored, max_bytes=limit))

@@ -25,7 +25,7 @@ from ..schema.job_columns import ENQUEUED, carried_columns
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
 from .execute import Executor, JobId, execute, fetch_rows, fetch_value, run
-from .job_rows import WRITTEN
+from .job_rows import WRITTEN_FIELDS
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
 
@@ -154,7 +154,7 @@ def enqueue_job_and_wake(
 
 def job_params(job: NewJob) -> dict[str, Any]:
     """Return a job as the parameters of a statement that writes it."""
-    params = {name: getattr(job, name) for name in WRITTEN}
+    params = {name: getattr(job, name) for name in WRITTEN_FIELDS}
     # This is None for a job without a key.
     params["key_gate"] = job.idempotency_key and key_gate(job)
     return params
@@ -170,7 +170,7 @@ def enqueue_jobs(
     """
     params = {
         "ids": None if ids is None else list(ids),
-        **{f"{name}_array": list(map(attrgetter(name), jobs)) for name in WRITTEN},
+        **{f"{name}_array": list(map(attrgetter(name), jobs)) for name in WRITTEN_FIELDS},
     }
     return fetch_rows(connection, "enqueue/enqueue_jobs", params, WrittenJob)
 

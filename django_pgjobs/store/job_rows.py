@@ -24,7 +24,13 @@ from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
 
 #: The fields of a ``NewJob`` that its row is made from.
-WRITTEN: Final = (*carried_fields(ENQUEUED), "scheduled_at", "delay", "expires_at", "expires_in")
+WRITTEN_FIELDS: Final = (
+    *carried_fields(ENQUEUED),
+    "scheduled_at",
+    "delay",
+    "expires_at",
+    "expires_in",
+)
 
 #: The fields that ``enqueue_plain_job`` writes.
 _PLAIN: Final = {
@@ -149,7 +155,7 @@ class NewJob:
 
 # ``is_plain`` and ``is_linked`` read all the relevant fields in one call, and compare them with
 # those of a job that sets none.
-_get_options: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
+_get_options: Final = attrgetter(*(name for name in WRITTEN_FIELDS if name not in _PLAIN))
 _get_links: Final = attrgetter(*carried_fields(LINKED), "dependencies")
 _BARE: Final = NewJob(
     job_name="", queue="", tenant_id=0, priority=0, payload="", payload_version=1, max_attempts=1

@@ -9,12 +9,12 @@ from .execute import Executor, execute, fetch_values, run
 
 #: The alias and name of each database in which ``may_call_insert`` was true. This isn't cached per
 #: connection, because many sites open one for each request.
-with_insert_functions: set[tuple[str, str]] = set()
+databases_with_insert_functions: set[tuple[str, str]] = set()
 
 
 def forget_insert_functions() -> None:
     """Look for the functions again, because the schema is changing."""
-    with_insert_functions.clear()
+    databases_with_insert_functions.clear()
 
 
 def may_cancel(connection: Executor) -> bool:

@@ -18,7 +18,7 @@ from ..adapters.task_objects import Task, get_task_definition, is_task, options_
 from ..conf import get_settings
 from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.arguments.payloads import encode_value
-from ..definitions.arguments.task_arguments import ARGS, KWARGS, WRAPPER, is_wrapped
+from ..definitions.arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped
 from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
@@ -145,11 +145,11 @@ def _bind(
         )
     is_django_task = isinstance(definition, DjangoTaskDefinition)
     if is_django_task and _uses_stored_form(request, args, kwargs):
-        return dict(zip(WRAPPER, args, strict=False)) | kwargs
+        return dict(zip(TASK_PAYLOAD_KEYS, args, strict=False)) | kwargs
     try:
         definition.call_signature.bind_partial(*args, **kwargs)
     except TypeError as error:
-        raise definition.misfit(kwargs, error, definition.call_signature) from None
+        raise definition.binding_error(kwargs, error, definition.call_signature) from None
     if is_django_task:
         named = definition.by_name({ARGS: list(args), KWARGS: kwargs})
         return {name: _as_json(value) for name, value in named.items()}
@@ -167,7 +167,11 @@ def _uses_stored_form(
     """
     if not args:
         return is_wrapped(kwargs)
-    if isinstance(request, _TaskRequest) or len(args) > len(WRAPPER) or kwargs.keys() - {KWARGS}:
+    if (
+        isinstance(request, _TaskRequest)
+        or len(args) > len(TASK_PAYLOAD_KEYS)
+        or kwargs.keys() - {KWARGS}
+    ):
         return False
     # If the task is named by its dotted path, ``args`` and ``kwargs`` may be positional. Either
     # may be a matcher such as mock.ANY, so rule out only the types that can't be ``args``.
@@ -183,7 +187,10 @@ def _as_json(value: Any) -> Any:
 
 
 def _list_stored_arguments(request: JobRequest[...]) -> list[dict[str, Any]]:
-    return [request.definition.rebuilt(stored_arguments(row)) for row in _find_unfinished(request)]
+    return [
+        request.definition.rebuild_arguments(stored_arguments(row))
+        for row in _find_unfinished(request)
+    ]
 
 
 def _is_enqueued(request: JobRequest[...], expected: Mapping[str, Any]) -> bool:

@@ -131,7 +131,7 @@ def _advance_shard(passed: timedelta, double_counted: timedelta, schedule_ids: l
         fired, ahead = fire_schedules(schedules, passed, elapsed=double_counted)
         # The jobs are scheduled in the future, but for the test that time has passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
-    count_for_quotas()
+    recount_quotas()
 
 
 def _drop_elapsed_rate_limit_uses() -> None:
@@ -148,7 +148,7 @@ def _drop_elapsed_rate_limit_uses() -> None:
         LimitUse.objects.filter(is_of_limit, used_at__lte=now - period).delete()
 
 
-def count_for_quotas() -> None:
+def recount_quotas() -> None:
     """Update the job counts of all quotas, as the maintenance process does every second."""
     if not get_settings().quotas:
         return

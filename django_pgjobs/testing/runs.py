@@ -323,7 +323,9 @@ def _build_run(attempt: Attempt, outcome: Outcome, error: BaseException | None =
         arguments = read_arguments(
             job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
         )
-        arguments = attempt.definition.rebuilt(arguments) if attempt.definition else arguments
+        arguments = (
+            attempt.definition.rebuild_arguments(arguments) if attempt.definition else arguments
+        )
     except (AttemptError, InvalidPayload):
         # The attempt's own error already reports this.
         arguments = {}

@@ -64,7 +64,7 @@ from ..worker.run.execution import AsyncExecution, Execution
 from ..worker.run.log_capture import LogCapture
 from ..worker.run.stopping.deadlines import DeadlineWatch
 from ..worker.worker import Worker
-from .clock import count_for_quotas
+from .clock import recount_quotas
 from .connections import worker_connections
 from .session import CallersSession
 
@@ -201,7 +201,7 @@ class InlineWorker(Worker):
             if self._pools.attempts:
                 return self._pools.attempts.pop()
             if self._is_empty and not self._unblock_held():
-                count_for_quotas()
+                recount_quotas()
                 return None
 
     def install_relay(self, attempt: Attempt) -> None:

@@ -22,7 +22,7 @@ from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
 from django_pgjobs.observability import tenant_names
 from django_pgjobs.observability.jobs.obstacles import explain_jobs_ahead
 from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
-from django_pgjobs.observability.status.problems import Kind, build_problem, name_tenants
+from django_pgjobs.observability.status.problems import Kind, build_problem, with_tenant_names
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories
@@ -275,7 +275,7 @@ def test_a_name_that_ends_with_a_period_gets_no_second_one(jobs):
 def test_the_only_tenant_of_a_sample_is_named_with_a_doubt(jobs, has_more):
     sample = build_problem("", kind=Kind.DEAD_JOBS, tenants=[TEA_ID], has_more=has_more)
 
-    (problem,) = name_tenants([sample])
+    (problem,) = with_tenant_names([sample])
 
     assert "Tea Shop" in problem.detail
     assert ("others" in problem.detail) == has_more

@@ -11,7 +11,7 @@ from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.steps.values import Owner
+from django_pgjobs.definitions.steps.values import StepCipher
 from django_pgjobs.exceptions import StepError, UndecodablePayload
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.steps import Resumer
@@ -145,4 +145,4 @@ def test_a_job_that_cannot_decrypt_its_message_keeps_its_delay(flow, settings):
     run_jobs()
     assert job.status == "completed"
     step = JobStep.objects.get(name="answer")
-    assert Owner(job.id, 0).read(step.name, step.result) == SECRET
+    assert StepCipher(job.id, 0).read(step.name, step.result) == SECRET

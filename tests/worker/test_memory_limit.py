@@ -86,7 +86,7 @@ def options_for(monkeypatch):
         found = []
 
         def supervise(count, options, **kwargs):
-            found.append(worker_process.decode_options(worker_process._to_text(options)))
+            found.append(worker_process.decode_options(worker_process._encode_options(options)))
 
         monkeypatch.setattr(pgjobs_worker, "run_worker", lambda one, **kwargs: found.append(one))
         monkeypatch.setattr(pgjobs_worker, "supervise", supervise)

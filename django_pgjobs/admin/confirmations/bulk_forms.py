@@ -11,7 +11,7 @@ from django.http import QueryDict
 
 from ...administration.bulk import Pace
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ...administration.operations import wanted_ids
+from ...administration.operations import validate_job_ids
 from ...administration.operations.moves import check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
@@ -85,7 +85,7 @@ def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFil
     if "id" in query:
         # The list always sends an empty id, so that an empty selection is not read as "no filter".
         ids: list[Any] = [parse_url_id(text) or text for text in query.getlist("id") if text]
-        return ChosenJobs(tuple(wanted_ids(ids)))
+        return ChosenJobs(tuple(validate_job_ids(ids)))
     form = FilterForm(query)
     # Ignoring an unknown parameter would apply the action to more jobs than intended.
     allowed_names = {SHARD_PARAMETER, *(field.name for field in fields(kind))}

@@ -27,7 +27,7 @@ from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_keys import read_tenant_labels
 from ...observability.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
-from ...parsing.tenants import tenant_of_text
+from ...parsing.tenants import hash_text_key
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
@@ -227,7 +227,7 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     ranges = [_starting_with(prefix) for prefix in prefixes]
     # The text may be a tenant's string key, or else contain its id or UUID.
     if text:
-        ranges += _tenant_ranges(tenant_of_text(text))
+        ranges += _tenant_ranges(hash_text_key(text))
     if (tenant := find_tenant_id(text)) is not None:
         ranges += _tenant_ranges(tenant)
     return _read_rows(request, ranges)

@@ -63,11 +63,11 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
 
 def _read_keys_of_job(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
     """Return each value that ``text`` could mean as one job's argument ``name``, by its key."""
-    annotation = parameter_annotation(job.receiver_of(name), name)
+    annotation = parameter_annotation(job.annotation_source(name), name)
     if _is_entered_as_json(annotation):
         values = [_parse_json_value(text, annotation)]
     else:
-        values = read_alternatives(job.receiver_of(name), name, text)
+        values = read_alternatives(job.annotation_source(name), name, text)
     try:
         return {
             arguments_key({name: encoded_argument(value, name)}, [name]): value for value in values

@@ -84,7 +84,7 @@ class ArgumentsForm(forms.Form):
                 reject_edits_of_hidden_state(arguments, self.original)
                 entered = self.definition.from_person(arguments, self.original)
                 arguments = file_arguments | entered
-                self.definition.bind((), self.definition.rebuilt(arguments))
+                self.definition.bind((), self.definition.rebuild_arguments(arguments))
             except InvalidPayload as error:
                 raise forms.ValidationError(str(error)) from None
         return {"arguments": arguments}
@@ -111,8 +111,8 @@ class ArgumentsForm(forms.Form):
             )
         if not text:
             return {name: ""} if isinstance(stored_value, str) else {}
-        # ``receiver_of`` returns the function or schema that has this argument's annotation.
-        return {name: read_argument(definition.receiver_of(name), name, text, stored_value)}
+        # ``annotation_source`` returns the function or schema that has this argument's annotation.
+        return {name: read_argument(definition.annotation_source(name), name, text, stored_value)}
 
 
 class CloneForm(ArgumentsForm):

@@ -37,7 +37,11 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
         help_texts: ClassVar[Any] = {"target": ""}
         widgets: ClassVar[Any] = {
             "target": forms.TextInput(
-                {"placeholder": lazy(lambda: duration(views.queue_statistics.TARGET), str)()}
+                {
+                    "placeholder": lazy(
+                        lambda: duration(views.queue_statistics.DEFAULT_TARGET_WAIT), str
+                    )()
+                }
             ),
             "priority_aging": forms.TextInput({"placeholder": gettext_lazy("strict order")}),
         }

@@ -14,7 +14,12 @@ from ...administration.access.actors import has_permission
 from ...conf import get_connection, get_settings
 from ...models import QueueConfig
 from ...observability.status.problems import COUNT_AT_MOST
-from ...store.monitoring.queues import TARGET, QueueState, count_unfinished, read_queues
+from ...store.monitoring.queues import (
+    DEFAULT_TARGET_WAIT,
+    QueueState,
+    count_unfinished,
+    read_queues,
+)
 from ...store.monitoring.statistics import QueueHistory, read_history
 from ..common.links import admin_url
 from ..common.lists import ListPage
@@ -152,6 +157,6 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     return {
         "queues": [(queue, used.get(queue.pk)) for queue in queues],
         "has_counts": bool(used),
-        "target": TARGET,
+        "target": DEFAULT_TARGET_WAIT,
         "may_pause": has_permission(request.user, operations.PAUSE_QUEUE),
     }

@@ -16,7 +16,7 @@ from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import display
 from ...definitions.attempts.encryption import RESULT
 from ...definitions.steps.failures import MAX_DETAIL_BYTES
-from ...definitions.steps.values import Owner
+from ...definitions.steps.values import StepCipher
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep
@@ -174,7 +174,7 @@ def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "mess
     if not stored:
         return _("Too large to show here. Use manage.py pgjobs_show.")
     # Values are encrypted for their job and its tenant.
-    owner = Owner(job.pk, job.tenant_id)
+    owner = StepCipher(job.pk, job.tenant_id)
     try:
         value = owner.decrypt(name, stored)
         # A wait for jobs stores the outcome of each, whose result is encrypted separately.

@@ -64,12 +64,12 @@ class Batch:
 
     Attributes:
         size: the number of jobs; 0 to wait.
-        credit: the time left over from rounding down to whole jobs. The next batch gets it.
+        unused_time: the time left over from rounding down to whole jobs. The next batch gets it.
         stopped: the counts that made the action stop; empty if it continues.
     """
 
     size: int
-    credit: timedelta = timedelta(0)
+    unused_time: timedelta = timedelta(0)
     stopped: dict[str, int] = field(default_factory=dict)
 
 
@@ -107,4 +107,4 @@ def _throttled(rate: float | None, elapsed: timedelta) -> Batch:
         return Batch(BATCH)
     tokens = min(elapsed.total_seconds() * rate, max(1.0, _MAX_BURST_SECONDS * rate), BATCH)
     size = int(tokens)
-    return Batch(size, credit=timedelta(seconds=(tokens - size) / rate))
+    return Batch(size, unused_time=timedelta(seconds=(tokens - size) / rate))

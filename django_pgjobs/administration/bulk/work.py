@@ -85,7 +85,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
         has_more = may_have_more(found)
     # The rate counts from now, but the time that was too short for one more job carries over. If
     # nothing matched, no time was used, and the next batch is due immediately.
-    stepped_at = (now - batch.credit) if ids else act.stepped_at
+    stepped_at = (now - batch.unused_time) if ids else act.stepped_at
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
         after_id=after_id,
         done=act.done + len(changed_ids),

@@ -28,7 +28,7 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
-from ...producer.guards.secrets import safeguard, warn_if_arguments_look_secret
+from ...producer.guards.secrets import protect_arguments, warn_if_arguments_look_secret
 from ...shards import shard_for
 from ...store.schedules import has_one_at_a_time
 from ..all_shards import read_all_shards
@@ -45,7 +45,7 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
         warn_if_arguments_look_secret(columns["job_name"], columns["payload"])
         return dict(columns)
     try:
-        payload = safeguard(encode(columns["payload"]), definition, tenant_id=tenant_id)
+        payload = protect_arguments(encode(columns["payload"]), definition, tenant_id=tenant_id)
     except InvalidPayload as error:
         raise InvalidSchedule(str(error)) from None
     return {**columns, "payload": json.loads(payload)}

@@ -20,7 +20,7 @@ from .redrives import (
     redrive,
     redrive_matching,
 )
-from .selection import BATCH, count_matching, retry_locked, wanted_ids
+from .selection import BATCH, count_matching, retry_locked, validate_job_ids
 
 __all__ = [
     "BATCH",
@@ -51,5 +51,5 @@ __all__ = [
     "resume",
     "resume_job",
     "retry_locked",
-    "wanted_ids",
+    "validate_job_ids",
 ]

@@ -49,7 +49,7 @@ from .selection import (
     ids_in_tenant_scope,
     retry_locked,
     retry_until_unlocked,
-    wanted_ids,
+    validate_job_ids,
 )
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
@@ -96,7 +96,7 @@ def cancel_with_cause(
 ) -> Cancellation:
     """Like ``cancel``, with the end reason to store."""
     require(actor, CANCEL_JOB)
-    job_ids = wanted_ids(ids)
+    job_ids = validate_job_ids(ids)
     reason = as_reason(reason)
     text = format_attribution("Cancelled", actor, reason)
     jobs_by_id = retry_until_unlocked(

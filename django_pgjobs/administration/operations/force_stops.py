@@ -41,7 +41,7 @@ from .batches import resume_batches
 from .cancellations import CANCEL_JOB, cancel_next_runs, send_cancelled
 from .reasons import as_reason, format_attribution
 from .redrives import REDRIVE_JOB, KeyLocked, key_lock_timeout
-from .selection import wanted_ids
+from .selection import validate_job_ids
 
 #: How many times to try to lock the job's row, and the seconds between tries.
 _TRIES: Final = 20
@@ -71,7 +71,7 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
     require(actor, CANCEL_JOB)
     if run_again:
         require(actor, REDRIVE_JOB)
-    wanted_ids([job_id])
+    validate_job_ids([job_id])
     reason = as_reason(reason)
     text = format_attribution("Force stopped", actor, reason)
     with on_shard(shard_of_row(ActiveJob, job_id)):

@@ -15,7 +15,7 @@ from ...store.hung_jobs import request_inspection
 from ..access.actors import Actor, require
 from ..all_shards import shard_of_row
 from .force_stops import find_running
-from .selection import wanted_ids
+from .selection import validate_job_ids
 
 VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 
@@ -41,7 +41,7 @@ def start_inspection(actor: Actor, job_id: int, *, duration: timedelta) -> datet
         OperationError: the id isn't a positive integer, or the job's row stays locked.
     """
     require(actor, VIEW_PAYLOAD)
-    wanted_ids([job_id])
+    validate_job_ids([job_id])
     with on_shard(shard_of_row(ActiveJob, job_id)):
         for _ in range(_TRIES):
             if find_running(actor, job_id) is None:

@@ -43,7 +43,7 @@ from .selection import (
     ids_in_tenant_scope,
     lock_timeouts,
     retry_until_unlocked,
-    wanted_ids,
+    validate_job_ids,
 )
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
@@ -89,7 +89,7 @@ def move(
     require(actor, MOVE_JOB)
     check_reason(reason)
     target = check_destination(queue, job)
-    wanted = wanted_ids(ids)
+    wanted = validate_job_ids(ids)
     results = retry_until_unlocked(
         ids_in_tenant_scope(actor, wanted),
         lambda missing: _move(actor, missing, queue, target, reason),

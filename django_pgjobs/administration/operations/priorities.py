@@ -19,7 +19,7 @@ from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
-from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, wanted_ids
+from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, validate_job_ids
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ def prioritize(
     priority = plain(priority)
     if problems := priority_problems(priority):
         raise OperationError(problems[0])
-    job_ids = wanted_ids(ids)
+    job_ids = validate_job_ids(ids)
     changed = retry_until_unlocked(
         ids_in_tenant_scope(actor, job_ids),
         lambda missing: _prioritize(actor, missing, priority, reason),

@@ -27,7 +27,7 @@ from .selection import (
     ids_in_tenant_scope,
     lock_timeouts,
     retry_until_unlocked,
-    wanted_ids,
+    validate_job_ids,
 )
 
 PURGE_JOB: Final = "django_pgjobs.purge_job"
@@ -61,7 +61,7 @@ def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
     """
     require(actor, PURGE_JOB)
     check_reason(reason)
-    job_ids = wanted_ids(ids)
+    job_ids = validate_job_ids(ids)
     purged = retry_until_unlocked(
         ids_in_tenant_scope(actor, job_ids),
         lambda missing: _purge_with_retries(actor, missing, reason),

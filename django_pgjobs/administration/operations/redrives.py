@@ -46,7 +46,7 @@ from ..filters import UnsuccessfulFilter, require_selection
 from .batches import resume_batches
 from .reasons import check_reason
 from .results import IterableResult, Result
-from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, wanted_ids
+from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, validate_job_ids
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
@@ -131,7 +131,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     """
     require(actor, REDRIVE_JOB)
     check_reason(reason)
-    job_ids = wanted_ids(ids)
+    job_ids = validate_job_ids(ids)
     with transaction.atomic(using=get_connection().alias):
         # Until the commit, keep other sessions from cancelling these jobs' dependents.
         hold_cancellations(get_connection())

@@ -27,7 +27,7 @@ from ..access.audit import record, record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .results import Result
-from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, wanted_ids
+from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, validate_job_ids
 
 RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
 
@@ -72,7 +72,7 @@ def reschedule(
     """
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
-    job_ids = wanted_ids(ids)
+    job_ids = validate_job_ids(ids)
     options = _options(at, delay)
     instant = None if options.at is None else to_aware_utc(options.at)
     results = retry_until_unlocked(
@@ -99,7 +99,7 @@ def replay_workflow(actor: Actor, job_id: int, *, reason: str = "") -> bool:
     """
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
-    (wanted,) = wanted_ids([job_id])
+    (wanted,) = validate_job_ids([job_id])
     with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
         wait = current_waits(job_id__in=ids_in_tenant_scope(actor, [wanted])).first()
         if wait is None:

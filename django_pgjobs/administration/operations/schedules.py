@@ -24,7 +24,7 @@ from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
 from ...definitions.schedules.slots import Defaults, build_firing
-from ...definitions.schedules.tasks import schedule_options_of
+from ...definitions.schedules.tasks import read_task_schedule_options
 from ...definitions.tenancy.schedule_keys import keep_schedule_key
 from ...exceptions import (
     InvalidPayload,
@@ -276,7 +276,7 @@ def _find_job(
     """Return the definition of a schedule's job, and the options that a task brings along."""
     if is_task(job):
         definition = get_task_definition(job, InvalidSchedule)
-        return definition, schedule_options_of(job, definition, arguments)
+        return definition, read_task_schedule_options(job, definition, arguments)
     name = job if isinstance(job, str) else job.name
     return registry.load(name) or registry.get(name), {}
 

@@ -50,7 +50,7 @@ _RETRY_AFTER: Final = 0.05
 Part = TypeVar("Part")
 
 
-def wanted_ids(ids: Iterable[int]) -> list[JobId]:
+def validate_job_ids(ids: Iterable[int]) -> list[JobId]:
     """Validate job ids and remove duplicates.
 
     Raises:

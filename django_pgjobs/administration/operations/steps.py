@@ -19,7 +19,7 @@ from ..access.audit import record
 from ..access.tenants import may_access_tenant
 from .reasons import check_reason
 from .redrives import REDRIVE_JOB, Redrive, redrive
-from .selection import wanted_ids
+from .selection import validate_job_ids
 
 MESSAGE_JOB: Final = "django_pgjobs.message_job"
 
@@ -46,7 +46,7 @@ def send_message(
     """
     require(actor, MESSAGE_JOB)
     check_reason(reason)
-    (checked_id,) = wanted_ids([job_id])
+    (checked_id,) = validate_job_ids([job_id])
     try:
         message = encode_message(name, value, key)
         return bool(ask_for(checked_id, lambda: _send(actor, checked_id, message, reason)))
@@ -82,7 +82,7 @@ def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "")
         OperationError: the job has no such step, or the id or the reason is invalid.
     """
     require(actor, REDRIVE_JOB)
-    (checked_id,) = wanted_ids([job_id])
+    (checked_id,) = validate_job_ids([job_id])
     if problem := name_problem(step):
         raise OperationError(problem)
     with on_shard_of(checked_id), transaction.atomic(using=get_connection().alias):

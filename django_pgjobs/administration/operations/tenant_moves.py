@@ -193,7 +193,7 @@ class TenantMove:
 
         The target's alias and a random token follow, separated by a space.
         """
-        return f"{moves.MOVE} {self.tenant} to "
+        return f"{moves.MOVE_NAME_PREFIX} {self.tenant} to "
 
     def _refuse_if_paused_jobs_would_run(self) -> None:
         """Reject a move of jobs that an operator has stopped to a shard where they would run."""

@@ -22,21 +22,21 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
-from ...definitions.arguments.codec import UNKEPT
+from ...definitions.arguments.codec import NOT_STORED_TAG
 from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...definitions.arguments.old_workers import unguard_value
 from ...definitions.attempts.encryption import (
     CURSOR,
+    DECRYPTION_ERRORS,
     LOG,
     OUTPUT,
     RESULT,
-    UNREADABLE,
     ValueCipher,
     is_ciphertext,
     parse_log,
 )
 from ...definitions.attempts.typed_results import is_typed
-from ...definitions.steps.values import Owner
+from ...definitions.steps.values import StepCipher
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.jobs import id_of_completing_job
@@ -107,7 +107,7 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
     The step stores them in one list, which may be encrypted as a whole too.
     """
     # ``owner`` has the cipher for the steps of the waiting job.
-    owner = Owner(row.job_id, row.tenant_id)
+    owner = StepCipher(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
         [job_id, name, status, visit(StoredValue(RESULT, job_id, result, name)), error]
@@ -235,9 +235,11 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
     table = next(table for table in VALUE_TABLES if table.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
     rows = table.with_values(rows).alias(_stored=Cast(column, TextField()))
-    # A typed result is stored under the tag UNKEPT. An encrypted value (ENCRYPTED_MARK) may hide
-    # one.
-    candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=ENCRYPTED_MARK))
+    # A typed result is stored under the tag NOT_STORED_TAG. An encrypted value (ENCRYPTED_MARK)
+    # may hide one.
+    candidates = rows.filter(
+        Q(_stored__contains=NOT_STORED_TAG) | Q(_stored__contains=ENCRYPTED_MARK)
+    )
     for row in page_rows(candidates, _PAGE_SIZE, table.key):
         yield getattr(row, table.key), _read_typed(table, row)
 
@@ -257,7 +259,7 @@ def _read_typed(table: ValueTable, row: Any) -> dict[int, Any] | None:
 
     try:
         table.map_values(row, collect)
-    except UNREADABLE:
+    except DECRYPTION_ERRORS:
         return None
     return results
 
@@ -273,6 +275,6 @@ def _decrypt_values(table: ValueTable, row: Any) -> list[Any] | None:
 
     try:
         table.map_values(row, collect)
-    except UNREADABLE:
+    except DECRYPTION_ERRORS:
         return None
     return values

@@ -26,7 +26,7 @@ from ...definitions.arguments.codec import TYPED
 from ...definitions.arguments.encryption import ENCRYPTED_MARK, decrypt_for_search
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.task_arguments import ARGS
-from ...definitions.steps.values import Owner
+from ...definitions.steps.values import StepCipher
 from ...exceptions import (
     EncryptionKeyMissing,
     OperationError,
@@ -341,16 +341,16 @@ class Search:
             # texts, but that doesn't make the job the person's.
             self.tenant_keys.take_from(row.pk, meta)
         self.texts.search(walk([*values.values()]), subject, skipped_keys=meta)
-        is_celery_task = TASK_ID in meta
-        if is_celery_task:
+        is_external = TASK_ID in meta
+        if is_external:
             task_id = str(meta[TASK_ID])
             self._job_by_celery_result[CELERY_RESULT, task_id] = subject
             if task_id in self.tasks.matching_results:
                 self._found.add(subject)
         if subject not in self._found:
-            self._search_payload(row, subject, is_celery_task=is_celery_task)
+            self._search_payload(row, subject, is_external=is_external)
 
-    def _search_payload(self, row: Any, subject: Subject, *, is_celery_task: bool) -> None:
+    def _search_payload(self, row: Any, subject: Subject, *, is_external: bool) -> None:
         """Decode a row's payload, and search it for the texts and the arguments.
 
         If nothing matches, note any part that couldn't be read, because it may hide a match.
@@ -362,7 +362,7 @@ class Search:
         except (EncryptionKeyMissing, UndecodablePayload):
             self.unreadable.add(label)
             return
-        message = read_message(payload, allows_custom_serializers=True) if is_celery_task else None
+        message = read_message(payload, allows_custom_serializers=True) if is_external else None
         argument_dicts = self.arguments.read_argument_dicts(payload, row.job_name, subject)
         # ``is_in_message`` searches a readable Celery message for the texts itself.
         has_readable_message = message and message.headers
@@ -406,7 +406,7 @@ def _read_encrypted_steps(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, lis
         )
         for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):
             try:
-                yield job_id, [Owner(job_id, tenant).decrypt(name, value)]
+                yield job_id, [StepCipher(job_id, tenant).decrypt(name, value)]
             except (EncryptionKeyMissing, UndecodablePayload):
                 yield job_id, None
 

@@ -36,8 +36,8 @@ from ...definitions.arguments.files import read_remaining_files, referenced_file
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, not_stored_reason
 from ...definitions.attempts.encryption import (
+    DECRYPTION_ERRORS,
     RESULT,
-    UNREADABLE,
     dump_bytes,
     encrypt_bytes,
     encrypts_results,
@@ -45,7 +45,7 @@ from ...definitions.attempts.encryption import (
     is_encrypted_with_current_key,
     parse_bytes,
 )
-from ...definitions.steps.values import FAILED, Owner, job_may_have_secrets
+from ...definitions.steps.values import FAILED, StepCipher, job_may_have_secrets
 from ...exceptions import (
     OperationError,
     StorageUnavailable,
@@ -270,7 +270,7 @@ def _payload_changes(model: type[Any], ids: list[int], current_pass: _Pass) -> I
             payload = _encrypted_payload(row, current_pass)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
-        except UNREADABLE:
+        except DECRYPTION_ERRORS:
             current_pass.unreadable.add(_RowId(row.pk, is_schedule=is_schedule))
             continue
         if payload is not None:
@@ -289,7 +289,7 @@ def _step_changes(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iter
     for row in rows:
         try:
             value = _encrypted_step_value(row, getattr(row, column), current_pass)
-        except UNREADABLE:
+        except DECRYPTION_ERRORS:
             current_pass.unreadable.add(_RowId(row.job_id))
             continue
         if value is not None:
@@ -310,7 +310,7 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
         is_outdated = row.job_id in current_pass.jobs_to_encrypt
     if not is_outdated:
         return None
-    owner = Owner(row.job_id, row.tenant_id)
+    owner = StepCipher(row.job_id, row.tenant_id)
     return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
@@ -323,7 +323,7 @@ def _result_and_log_changes(table: ValueTable, current_pass: _Pass) -> Iterator[
     for row in table.read():
         try:
             columns = table.map_values(row, visit)
-        except UNREADABLE:
+        except DECRYPTION_ERRORS:
             current_pass.unreadable.add(_RowId(getattr(row, table.key)))
             continue
         if changed := {name: new for name, new in columns.items() if new != getattr(row, name)}:

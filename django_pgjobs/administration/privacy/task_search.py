@@ -16,7 +16,7 @@ from django.db.models import QuerySet
 
 from ...conf import first_shard
 from ...definitions.arguments.task_arguments import name_arguments
-from ...definitions.attempts.encryption import UNREADABLE, decrypt_bytes
+from ...definitions.attempts.encryption import DECRYPTION_ERRORS, decrypt_bytes
 from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
 from .paging import page_rows
@@ -108,7 +108,7 @@ class TaskSearch:
             result = None
             try:
                 result = read_result(decrypt_bytes(bytes(row.result)))
-            except UNREADABLE:
+            except DECRYPTION_ERRORS:
                 if self.texts or self.arguments:
                     self.unreadable.add(f"{CELERY_RESULT} {key}")
             yield key, result

@@ -270,7 +270,7 @@ def _tenant_setting(alias: str, job: NewJob) -> str:
 def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
     querying = partial(_querying, connection, tenant)
     shard = on_shard(connection.alias) if get_settings().shards else nullcontext()
-    with shard, fast_enqueue(job, scope=querying):
+    with shard, fast_enqueue(job, around_queries=querying):
         # Entering the block has inserted the job. Its id isn't needed, because Celery has its own
         # id for the task, and there is nothing else to write.
         pass

@@ -34,7 +34,7 @@ from ...observers import observing
 from .. import internals
 from ..bookkeeping import note_body_ended
 from ..messages import find_task_id, read_call
-from ..runs import TaskRun, current_run, raise_reported, revocation_outcome
+from ..runs import TaskRun, current_run, raise_final_error, revocation_outcome
 
 _celery_logger: Final = logging.getLogger("celery.worker.strategy")
 
@@ -175,7 +175,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     except Exception as error:
         if (task_id := find_task_id(claimed_meta(context))) is not None:
             report_undecodable(task.backend, task_id, context.arguments, error)
-        raise_reported(context, error)
+        raise_final_error(context, error)
     request = delivery.request
     state = delivery.start()
     if state.is_redriven:
@@ -194,7 +194,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
             # This calls delivery.apply_async(), or raises if the task is revoked or has expired.
             request.execute_using_pool(delivery)
     except TaskRevokedError:
-        raise_reported(context, revocation_outcome(has_expired=not state.is_revoked))
+        raise_final_error(context, revocation_outcome(has_expired=not state.is_revoked))
     delivery.finish()
 
 

@@ -108,7 +108,7 @@ class Assignment(NamedTuple):
                 return RunReport(tracer_result=None, outcome=None)
             # From the moment that the task's own function ends, a send must not join a transaction
             # that it has left open. See bookkeeping.py.
-            internals.call_after_body(internals.tracer_of(run.task), note_body_ended)
+            internals.call_after_body(internals.get_worker_tracer(run.task), note_body_ended)
             # From here on, no error may requeue the task as one that hasn't started.
             attempt.advance(Phase.RUNNING)
             with run.as_current(), run.protecting_retry():

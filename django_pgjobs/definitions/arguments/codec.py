@@ -36,7 +36,7 @@ _MAX_INT_BITS: Final = 14_000
 _FOLD: Final = "[fold=1]"
 
 #: Replaces a result that couldn't be stored. It also wraps results that old releases can't read.
-UNKEPT: Final = "$unkept"
+NOT_STORED_TAG: Final = "$unkept"
 #: The data of a pydantic model, a dataclass or an enum member. See ``Typed``.
 TYPED: Final = "$typed"
 #: These two occur only inside TYPED. NOTED holds ``[data, notes]``, and PAIRS holds a dict whose
@@ -416,5 +416,7 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     INT_KEYS: lambda items: {_read_key(key): from_json(element) for key, element in items.items()},
     # A string is the reason why a result wasn't stored, and decodes to None. A list or a dict is
     # the result itself, wrapped by old_workers.guard_result.
-    UNKEPT: lambda content: from_json(content) if isinstance(content, list | dict) else None,
+    NOT_STORED_TAG: lambda content: (
+        from_json(content) if isinstance(content, list | dict) else None
+    ),
 }

@@ -7,7 +7,7 @@ warns or is refused.
 
 To tell which jobs a query is about, this module reads the *conditions* that are joined to the
 lookup by AND, such as one on ``job_name``. A *task* is a task of ``django.tasks``, whose payload
-has only the two keys in ``WRAPPER``: ``args`` and ``kwargs``.
+has only the two keys in ``TASK_PAYLOAD_KEYS``: ``args`` and ``kwargs``.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from ..definition import JobDefinition
 from ..registry import registry
 from .encryption import ENCRYPTED
 from .protection import names_to_encrypt
-from .task_arguments import WRAPPER
+from .task_arguments import TASK_PAYLOAD_KEYS
 from .task_filters import compile_for_tasks, find_tasks
 
 _Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
@@ -111,7 +111,7 @@ def _report_if_encrypted(
     """
     job_names = _job_names_in(conditions)
     tasks = find_tasks([name], job_names)
-    stored_names = [name, *WRAPPER] if tasks else [name]
+    stored_names = [name, *TASK_PAYLOAD_KEYS] if tasks else [name]
     model = column.target.model
     if tasks and get_settings().encrypt:
         _warn_or_refuse(

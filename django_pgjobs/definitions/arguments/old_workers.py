@@ -20,7 +20,7 @@ import json
 import re
 from typing import Any, Final
 
-from .codec import COLLECTION_TAGS, NOTED, PAIRS, TYPED, UNKEPT, split_tag
+from .codec import COLLECTION_TAGS, NOT_STORED_TAG, NOTED, PAIRS, TYPED, split_tag
 from .payloads import encode, not_stored_reason
 
 #: The key id in the guard for collections: tuples, sets, and dicts with integer keys.
@@ -49,7 +49,7 @@ def needs_guard(text: str) -> bool:
 
 def _has_collection_tag(encoded: Any) -> bool:
     tag, content = split_tag(encoded)
-    if tag == UNKEPT:
+    if tag == NOT_STORED_TAG:
         # A guarded result, such as in the outcome that a workflow has waited for.
         return False
     if isinstance(content, dict):
@@ -81,13 +81,13 @@ def unguard_payload(payload: Any) -> Any:
 
 def guard_result(text: str) -> str:
     """Enclose an encoded result, so that releases up to 0.6 read it as None."""
-    return f'{{"{UNKEPT}":{text}}}'
+    return f'{{"{NOT_STORED_TAG}":{text}}}'
 
 
 def unguard_result(stored: Any) -> Any:
     """Return a parsed result without its guard."""
     tag, content = split_tag(stored)
-    return content if tag == UNKEPT and not_stored_reason(stored) is None else stored
+    return content if tag == NOT_STORED_TAG and not_stored_reason(stored) is None else stored
 
 
 def guard_value(stored: str, plain: str) -> str:

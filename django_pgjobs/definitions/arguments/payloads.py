@@ -25,7 +25,7 @@ from typing import Any, Final
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from ...parsing import short_repr
 from .attributes import constructor_inputs, has_fields, is_root_model
-from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, split_tag, to_json
+from .codec import MAX_DEPTH, NOT_STORED_TAG, checked_text, from_json, split_tag, to_json
 from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict, tuple, set, frozenset)
@@ -152,15 +152,15 @@ def encode_bounded(value: Any, name: str, max_bytes: int, source: str) -> str:
     )
 
 
-def encode_unkept(reason: str) -> str:
+def encode_not_stored(reason: str) -> str:
     """Return the JSON that is stored instead of a result that could not be stored."""
-    return encode({UNKEPT: reason})
+    return encode({NOT_STORED_TAG: reason})
 
 
 def not_stored_reason(stored: Any) -> str | None:
     """Return why a result was not stored, or None if ``stored`` is a real result."""
     tag, content = split_tag(stored)
-    return content if tag == UNKEPT and isinstance(content, str) else None
+    return content if tag == NOT_STORED_TAG and isinstance(content, str) else None
 
 
 def encode_value(value: Any, name: str) -> str:

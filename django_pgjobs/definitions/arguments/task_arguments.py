@@ -9,7 +9,7 @@ from typing import Any, Final
 #: The keys of the payload of a Django task.
 ARGS: Final = "args"
 KWARGS: Final = "kwargs"
-WRAPPER: Final = (ARGS, KWARGS)
+TASK_PAYLOAD_KEYS: Final = (ARGS, KWARGS)
 
 #: An attribute of a Celery task's handler: a function that returns ``positional_names``.
 PARAMETERS: Final = "task_parameters"
@@ -40,4 +40,4 @@ def name_arguments(
 
 def is_wrapped(arguments: Mapping[str, Any]) -> bool:
     """Return whether a Django task's arguments are given as stored, in ``args`` and ``kwargs``."""
-    return bool(arguments) and arguments.keys() <= set(WRAPPER)
+    return bool(arguments) and arguments.keys() <= set(TASK_PAYLOAD_KEYS)

@@ -22,7 +22,7 @@ from ..registry import registry
 from .codec import TUPLE
 from .encryption import ENCRYPTED_MARK
 from .files import FILE_MARK
-from .task_arguments import ARGS, KWARGS, WRAPPER
+from .task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS
 
 #: In these SQL templates, {0} is the payload column. _ARGS and _KWARGS read its two parts.
 #: _IS_READABLE is false if either is encrypted or in a file. _BY_NAME pairs the positional
@@ -59,7 +59,7 @@ def find_tasks(names: Iterable[str], job_names: Iterable[str]) -> dict[str, tupl
 
     There are none if the filter's ``names`` are only ``args`` and ``kwargs``, the stored form.
     """
-    if set(names) <= set(WRAPPER):
+    if set(names) <= set(TASK_PAYLOAD_KEYS):
         return {}
     tasks = {}
     for job_name in sorted(job_names):

@@ -30,7 +30,7 @@ from ..schedules.slots import ScheduledSlot, read_scheduled_slot
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from ..steps.values import name_problem
-from ..tenancy.keys import key_of_tenant, read_stored_tenant_key
+from ..tenancy.keys import read_stored_tenant_key, resolve_tenant_key
 from .cursors import load_cursor, store_cursor
 from .encryption import LOG, should_encrypt_values
 from .logs import AttemptLog
@@ -244,7 +244,7 @@ class JobContext(BaseWriter, BaseJobContext):
         Raises:
             TenantKeyUnknown: Only the hash of the key is known.
         """
-        return key_of_tenant(self.tenant_id, read_stored_tenant_key(self._meta))
+        return resolve_tenant_key(self.tenant_id, read_stored_tenant_key(self._meta))
 
     @property
     def database(self) -> str:

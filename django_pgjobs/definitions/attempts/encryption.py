@@ -27,7 +27,7 @@ from ..arguments.encryption import (
 from ..steps.values import job_may_have_secrets
 
 #: What reading an encrypted value may raise.
-UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
+DECRYPTION_ERRORS: Final = (EncryptionKeyMissing, UndecodablePayload)
 
 _ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 
@@ -75,14 +75,14 @@ class ValueCipher:
         return json.dumps(self.encrypt(job_id, value))
 
     def decrypt(self, job_id: int | None, stored: Any) -> Any:
-        """Return parsed JSON, decrypted if necessary. Raises one of ``UNREADABLE``."""
+        """Return parsed JSON, decrypted if necessary. Raises one of ``DECRYPTION_ERRORS``."""
         return decrypt_arguments({self.name: stored}, **_binding(job_id))[self.name]
 
     def show(self, job_id: int, stored: Any) -> Any:
         """Like ``decrypt``, but return the reason if the value is unreadable. For operators."""
         try:
             return self.decrypt(job_id, stored)
-        except UNREADABLE as error:
+        except DECRYPTION_ERRORS as error:
             return str(error)
 
 
@@ -126,6 +126,6 @@ def parse_bytes(stored: bytes) -> Any:
 
 
 def decrypt_bytes(stored: bytes) -> bytes:
-    """Return a Celery result, decrypted if necessary. Raises one of ``UNREADABLE``."""
+    """Return a Celery result, decrypted if necessary. Raises one of ``DECRYPTION_ERRORS``."""
     encrypted = parse_bytes(stored)
     return stored if encrypted is None else b64decode(RESULT.decrypt(None, encrypted))

@@ -7,7 +7,7 @@ needs no knowledge of either. The class here handles steps, and celery/outcomes.
 2. ``must_defer_cancellation`` and ``abort`` if a running handler has to be stopped.
 3. ``handled_error`` and ``after_call`` when the handler has ended.
 4. ``check_success`` when the middleware has returned too.
-5. ``amend`` and ``retried_step`` if the attempt didn't succeed.
+5. ``amend_ending`` and ``retried_step`` if the attempt didn't succeed.
 
 A context's *journal* tracks the handler's steps, and is None if it has called none. An *ending* is
 the outcome to store for an attempt that didn't succeed.
@@ -90,7 +90,7 @@ class Lifecycle:
         if context._journal is not None:
             context._journal.raise_if_halted()
 
-    def amend(
+    def amend_ending(
         self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
     ) -> UnsuccessfulEnding:
         """Return the ending to record after ``error``, with what the job's steps add to it."""

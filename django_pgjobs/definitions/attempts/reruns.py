@@ -74,7 +74,7 @@ class Streak:
     enqueued_for: float | None = None
 
 
-def streak_in(meta: str | None) -> Streak:
+def read_streak(meta: str | None) -> Streak:
     """Return the streak in a job's JSON meta."""
     stored = read_meta_entry(meta, RERUNS, {})
     return Streak(
@@ -139,7 +139,7 @@ def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -
 
 def find_rerun_error(name: str, meta: str) -> TooManyReruns | None:
     """Return the error of a job that must not start, because its streak has reached the limit."""
-    if read_meta_entry(meta, RERUNS) is None or streak_in(meta).count < RERUN_LIMIT:
+    if read_meta_entry(meta, RERUNS) is None or read_streak(meta).count < RERUN_LIMIT:
         return None
     return TooManyReruns(
         f"{name} has enqueued itself {RERUN_LIMIT} times in a row through save(), a signal "

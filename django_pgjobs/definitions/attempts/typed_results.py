@@ -33,7 +33,7 @@ from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from ..arguments.attributes import has_fields
 from ..arguments.catalogs import get_catalog
-from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
+from ..arguments.codec import NOT_STORED_TAG, PAIRS, TYPED, Typed, split_tag, to_json
 from ..arguments.objects import (
     add_fields_note,
     classes_in,
@@ -83,13 +83,13 @@ def _encode_typed(typed: Typed, max_bytes: int) -> str:
     # Encode it like an argument, and then replace its tags by those that older releases know.
     text = encode_result(Typed(_merge_notes(typed)), max_bytes=max_bytes)
     encoded = json.loads(text)[TYPED]
-    return encode({UNKEPT: {UNKEPT: _replace_tag(encoded, PAIRS, UNKEPT)}})
+    return encode({NOT_STORED_TAG: {NOT_STORED_TAG: _replace_tag(encoded, PAIRS, NOT_STORED_TAG)}})
 
 
 def is_typed(decrypted: Any) -> bool:
     """Return whether a result, given as decrypted and parsed JSON, was returned as an object."""
     tag, content = split_tag(decrypted)
-    return tag == UNKEPT and split_tag(content)[0] == UNKEPT
+    return tag == NOT_STORED_TAG and split_tag(content)[0] == NOT_STORED_TAG
 
 
 def result_data_for_display(decrypted: Any) -> Any:
@@ -101,7 +101,9 @@ def result_data_for_display(decrypted: Any) -> Any:
 
 def decode_typed(decrypted: Any) -> Typed:
     """Return the data and notes of a result that ``is_typed``, or raise UndecodablePayload."""
-    data = decode_stored(_replace_tag(decrypted[UNKEPT][UNKEPT], UNKEPT, PAIRS))
+    data = decode_stored(
+        _replace_tag(decrypted[NOT_STORED_TAG][NOT_STORED_TAG], NOT_STORED_TAG, PAIRS)
+    )
     if not isinstance(data, dict):
         return Typed(data)
     notes = data.pop(_NOTES, {})

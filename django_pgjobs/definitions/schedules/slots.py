@@ -177,7 +177,7 @@ def build_firing(
         schedule_id=schedule_id,
         slot_at=slot,
         jitter=jitter,
-        group_key=definition.group_of(payload) if definition else None,
+        group_key=definition.derive_group_key(payload) if definition else None,
         idempotency_key=_idempotency_key(definition, payload),
         meta=encode(meta),
         **options,
@@ -206,7 +206,7 @@ def _idempotency_key(definition: JobDefinition | None, payload: str) -> str | No
     # A scheduled run must not be postponed, so the job of a debounced definition gets no key.
     if definition is None or definition.debounce is not None:
         return None
-    return definition.unique_key_of(payload)
+    return definition.derive_unique_key(payload)
 
 
 def read_scheduled_slot(

@@ -45,7 +45,7 @@ def _stub_handler(args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = N
     """A stub with the signature of a task's handler, for a definition that is never registered."""
 
 
-def schedule_options_of(
+def read_task_schedule_options(
     task: Task, definition: JobDefinition, arguments: Mapping[str, Any] | None
 ) -> dict[str, Any]:
     """Check that a task can be scheduled, and return the options that ``using`` has set on it.

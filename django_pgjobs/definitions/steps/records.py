@@ -37,7 +37,7 @@ from ..attempts.persistence import retry_through_outage
 from ..attempts.transactions import HandlerTransaction
 from .branches import Branches
 from .failures import MAX_DETAIL_BYTES, encode_exception
-from .values import FAILED, Owner, job_may_have_secrets
+from .values import FAILED, StepCipher, job_may_have_secrets
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
@@ -105,7 +105,7 @@ class Records:
         self.failed_positions: set[int] = set()
         self.stopped_steps: set[str] = set()
         # Encrypts and decrypts values so that only this job can read them.
-        self._owner = Owner(context.id, context.tenant_id)
+        self._cipher = StepCipher(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
         # Whether _steps matches the database. On a job's first claim, there is nothing to read.
         self._is_loaded = context.claims == 1
@@ -271,11 +271,11 @@ class Records:
 
     def read(self, step: Step) -> Any:
         """Return the result of a finished step."""
-        return self._owner.read(step.name, step.result or "null")
+        return self._cipher.read(step.name, step.result or "null")
 
     def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value of this job as parsed JSON."""
-        return self._owner.decrypt(name, stored)
+        return self._cipher.decrypt(name, stored)
 
     def suspend(self, name: str, delay: timedelta) -> NoReturn:
         """End the attempt, to continue after ``delay`` at the latest."""
@@ -314,7 +314,7 @@ class Records:
     def _encrypt(self, step: Step, text: str) -> str:
         # An on_failure job may have inherited encrypted arguments.
         encrypts = self.context._has_encrypted or job_may_have_secrets(self.context.name)  # noqa: SLF001
-        return self._owner.encrypt(step.name, text, encrypts=encrypts)
+        return self._cipher.encrypt(step.name, text, encrypts=encrypts)
 
     def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
         if not open_step(

@@ -25,7 +25,7 @@ FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'
 
 
 @dataclass(frozen=True, slots=True)
-class Owner:
+class StepCipher:
     """Encrypts and decrypts one job's step results and messages.
 
     Each is bound to the job and to the ``name`` of its step or message, so that it can't be copied

@@ -64,7 +64,7 @@ def meta_with_key(meta: str | None, stored: str | None) -> str | None:
     return encode(entries) if entries else None
 
 
-def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
+def resolve_tenant_key(tenant_id: int, stored: str | None) -> TenantKey | None:
     """Return the key that a job was enqueued with, or None if it has no tenant.
 
     Raises:

@@ -166,7 +166,7 @@ def _read_entry(definition: JobDefinition, entry: Any) -> dict[str, Any]:
         name, text = pair.groups()
         try:
             # The receiver is the callable whose annotation says how to read this argument.
-            return {name: _read_value(definition.receiver_of(name), name, text)}
+            return {name: _read_value(definition.annotation_source(name), name, text)}
         except ParseError as error:
             raise CommandError(f"Invalid argument {name}: {error}") from None
     if isinstance(entry, str) and entry.lstrip().startswith("{"):
@@ -178,5 +178,5 @@ def _read_entry(definition: JobDefinition, entry: Any) -> dict[str, Any]:
         )
     arguments: dict[str, Any] = {}
     for name, value in entry.items():
-        arguments |= read_arguments(definition.receiver_of(name), {name: value})
+        arguments |= read_arguments(definition.annotation_source(name), {name: value})
     return arguments

@@ -17,7 +17,7 @@ from typing import Final
 from django.template.defaultfilters import filesizeformat
 
 from ...store.maintenance.database_state import Blocker, OpenTransaction, ServerState
-from ...store.shards.moves import MOVE
+from ...store.shards.moves import MOVE_NAME_PREFIX
 from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import duration, time_since
@@ -118,7 +118,7 @@ def _vacuum_steps(transaction: OpenTransaction) -> Iterator[Step]:
     prevent = _("Prevent this in the future")
     undone = _("Its uncommitted changes are rolled back.")
     match transaction.kind:
-        case "prepared" if transaction.name.startswith(f"'{MOVE} "):
+        case "prepared" if transaction.name.startswith(f"'{MOVE_NAME_PREFIX} "):
             # Suggest no SQL: a rollback could duplicate the tenant's jobs, and a commit lose them.
             yield Step(_("Finish the tenant move"), _("Run manage.py pgjobs_move_tenant."), "")
         case "prepared":

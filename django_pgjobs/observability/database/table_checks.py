@@ -14,7 +14,7 @@ from .findings import Check, Finding, Step, format_number
 
 #: jobs_active is bloated if its dead rows exceed both this total and this number per live row.
 MAX_DEAD_ROWS: Final = 1_000_000
-_DEAD_FOR_EACH: Final = 5
+_MAX_DEAD_PER_LIVE_ROW: Final = 5
 _MIN_DAYS_AHEAD: Final = 2
 
 
@@ -41,7 +41,7 @@ def _check_dead_rows(state: DatabaseState) -> Check:
         (Step(_("Vacuum the table"), text, "VACUUM (VERBOSE) jobs_active;"),),
     )
     now = _("%(size)s for %(live)s jobs and %(dead)s dead rows; indexes use %(indexes)s.")
-    is_bloated = jobs.dead > max(MAX_DEAD_ROWS, _DEAD_FOR_EACH * jobs.live)
+    is_bloated = jobs.dead > max(MAX_DEAD_ROWS, _MAX_DEAD_PER_LIVE_ROW * jobs.live)
     return Check(
         "size",
         _("Size of jobs_active"),

@@ -27,7 +27,7 @@ from ...schema.gate_names import (
     gate_label,
     split_gate,
 )
-from ...store.breakers import PACING, BreakerState
+from ...store.breakers import PACING_REASON, BreakerState
 from ...store.execute import Executor
 from ...store.monitoring.gates import (
     LimitCapacity,
@@ -99,7 +99,9 @@ def translate_breaker_reason(breaker: Breaker | BreakerState) -> str:
         "It lets probes through.": _("It lets probes through."),
         "Too many jobs failed in a row.": _("Too many jobs failed in a row."),
         "A probe failed.": _("A probe failed."),
-        PACING: _("The receiver answered 429, so events are sent as fast as it accepts them."),
+        PACING_REASON: _(
+            "The receiver answered 429, so events are sent as fast as it accepts them."
+        ),
     }
     return translations.get(breaker.reason, str(breaker.reason))
 

@@ -16,7 +16,7 @@ from django.db.models import Q, QuerySet
 
 from ...administration.operations.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE
 from ...conf import get_connection
-from ...definitions.steps.values import FAILED, Owner
+from ...definitions.steps.values import FAILED, StepCipher
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
@@ -54,7 +54,7 @@ def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
     if (step := find_failed_step(job)) is None or step.result is None:
         return None
     with suppress(EncryptionKeyMissing, UndecodablePayload):
-        error = Owner(job.pk, job.tenant_id).decrypt(step.name, step.error or "")
+        error = StepCipher(job.pk, job.tenant_id).decrypt(step.name, step.error or "")
         if error["classes"][0] == job.error_class:
             return step
     return None

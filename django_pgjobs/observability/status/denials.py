@@ -20,7 +20,7 @@ from ...definitions.attempts.denials import (
     TooManyConnections,
 )
 from ...store.execute import Executor
-from ...store.monitoring.queues import TARGET
+from ...store.monitoring.queues import DEFAULT_TARGET_WAIT
 from ...store.monitoring.undone import DeniedJobs, list_denied_jobs
 from ...translation import gettext as _
 from ...translation import ngettext
@@ -74,7 +74,7 @@ def with_denials(others: Sequence[Problem], denied: Sequence[DeniedJobs]) -> lis
 def _has_lasted(jobs: DeniedJobs) -> bool:
     """Return whether jobs have been denied often and long enough to report them."""
     # Report after half of the target wait time, which leaves the other half to send the alert.
-    return jobs.denials >= _MIN_DENIALS and jobs.span > min(jobs.target, TARGET) / 2
+    return jobs.denials >= _MIN_DENIALS and jobs.span > min(jobs.target, DEFAULT_TARGET_WAIT) / 2
 
 
 def _is_delayed_by(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:

@@ -85,7 +85,7 @@ from .lateness import (
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .overlap_warnings import with_overlap_warnings
-from .problems import COUNT_AT_MOST, Problem, name_tenants, problem_key, problems_as_dict
+from .problems import COUNT_AT_MOST, Problem, problem_key, problems_as_dict, with_tenant_names
 from .queue_problems import late_tenant_jobs_problem, problems_of_queues
 from .reading import READ_AT_MOST, read_queue_states, read_refused_jobs
 from .roots import CauseTracer
@@ -254,7 +254,7 @@ class HealthData:
         traced = self._with_stuck_jobs(problems, backlog, queues)
         traced = list(with_overlap_warnings(traced, backlog.overlapping))
         lost = problems_of_losses(self.losses, self.queues, {problem.key for problem in traced})
-        return list(name_tenants([*with_stalls(traced, self.stalls), *behind_holds, *lost]))
+        return list(with_tenant_names([*with_stalls(traced, self.stalls), *behind_holds, *lost]))
 
     def _with_stuck_jobs(
         self, problems: list[Problem], backlog: Backlog, queues: list[QueueState]
@@ -437,7 +437,7 @@ def read_problems_of_tenants(
     errors = [*map(dead_jobs_problem, dead), *failing]
     errors = fold_symptoms(with_overlap_warnings(errors, scheduled))
     problems = [*late, *stuck, *errors, *map(expired_jobs_problem, lost)]
-    return summarize_excess(name_tenants(problems))
+    return summarize_excess(with_tenant_names(problems))
 
 
 def _find_dead_jobs(

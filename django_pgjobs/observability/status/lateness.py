@@ -28,7 +28,7 @@ from ...store.execute import Executor
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit, list_exhausted_limits
 from ...store.monitoring.jobs import TenantCap, UsualTime, list_caps, read_usual_times
-from ...store.monitoring.queues import TARGET
+from ...store.monitoring.queues import DEFAULT_TARGET_WAIT
 from .problems import COUNT_AT_MOST
 
 #: Bounds on what one check reads: the gates of each kind, the blockers of each gate, the attempts
@@ -263,10 +263,11 @@ def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1)
     if (timeout and run.age <= timeout) or (max_idle and run.idle_for <= max_idle):
         return False
     # Work out how long the job may go without advancing, from its usual run time if it has one.
-    # ``run.target`` is its queue's target wait time, and ``TARGET`` is the default one.
+    # ``run.target`` is its queue's target wait time, and ``DEFAULT_TARGET_WAIT`` is the default
+    # one.
     longest = run.target
     if usual is not None:
-        longest = max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
+        longest = max(min(run.target, DEFAULT_TARGET_WAIT), 5 * usual.median, 2 * usual.longest)
     elif run.has_progress and not timeout:
         longest = max(run.target, _MAX_IDLE_WITH_PROGRESS)
     return run.idle_for > share * longest

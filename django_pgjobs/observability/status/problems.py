@@ -126,7 +126,8 @@ class Problem:
 
     Its extent:
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
-        tenant_id: the affected tenant, if only one is known. ``name_tenants`` puts it in words.
+        tenant_id: the affected tenant, if only one is known. ``with_tenant_names`` puts it in
+            words.
         size: how many jobs, or other things, its text counts. Its alert escalates as that grows.
         age: how long the problem has lasted, if known.
         last_age: the time since the latest of its jobs died or expired, if known.
@@ -239,7 +240,7 @@ def build_problem(
     tenants_to_mention = len(tenant_ids)
     caveat = ""
     if len(tenant_ids) == 1:
-        # Don't say "1 tenant". name_tenants() later adds a sentence that names it.
+        # Don't say "1 tenant". with_tenant_names() later adds a sentence that names it.
         tenants_to_mention = 0
         fields["tenant_id"] = min(tenant_ids)
         if has_more:
@@ -249,7 +250,7 @@ def build_problem(
     return problem.with_detail(caveat, extent, *sentences)
 
 
-def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
+def with_tenant_names(problems: Sequence[Problem]) -> Iterator[Problem]:
     """Start the detail of each problem that has only one tenant with that tenant's name.
 
     Reading the names has a timeout, so that a locked table can't delay an alert.

@@ -335,7 +335,7 @@ class CauseTracer:
         is_slow_on_purpose = limit_or_breaker_name(gate) in self._slow_limits
         if is_slow_on_purpose and not cause and not limit.is_zero:
             return _EXPECTED_WAIT
-        return _Trace(stuck_problems.limit_key(limit), cause=cause)
+        return _Trace(stuck_problems.limit_problem_key(limit), cause=cause)
 
     def _trace_group(self, first: Blocker, queue: str) -> _Trace:
         """Trace a group to its first job. A wait at a limit that is slow on purpose is fine."""

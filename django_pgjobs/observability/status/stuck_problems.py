@@ -145,7 +145,7 @@ def _count_and_label(blocked: Blocked) -> tuple[int, str]:
     return count, format_job_count(count, has_more=any(jobs.has_more for jobs in blocked))
 
 
-def limit_key(limit: stuck.LimitRule) -> str:
+def limit_problem_key(limit: stuck.LimitRule) -> str:
     """Return the key of a limit's problem.
 
     A paused tenant or key gets another one, so that its long pause can't hide the others' backlog.
@@ -185,7 +185,7 @@ def limit_problem(
         text % {"name": limit.name, "jobs": jobs},
         *facts,
         *_advice_on_limit(limit, blocked),
-        key=limit_key(limit),
+        key=limit_problem_key(limit),
         subject=Subject.LIMIT,
         name=limit.name,
     )
@@ -211,7 +211,7 @@ def _schedule_behind_problem(
         text % {"name": limit.name, "jobs": jobs},
         _("Job #%(id)d is running.") % {"id": holders[0].id} if holders else "",
         remedy(advice),
-        key=limit_key(limit),
+        key=limit_problem_key(limit),
         subject=Subject.SCHEDULE,
         name=limit.name,
     )

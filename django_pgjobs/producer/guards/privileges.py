@@ -12,10 +12,10 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.failures import noting_failure
 from ...store.gates.unblocking import may_unblock
 from ...store.roles import (
+    databases_with_insert_functions,
     list_readable_meta,
     may_call_insert,
     may_read_results,
-    with_insert_functions,
 )
 
 T = TypeVar("T")
@@ -61,9 +61,9 @@ def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
 def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     """Return whether the functions for single enqueues have been migrated and granted."""
     database = (wrapper.alias, wrapper.settings_dict["NAME"])
-    if database not in with_insert_functions and _run_check(wrapper, may_call_insert):
-        with_insert_functions.add(database)
-    return database in with_insert_functions
+    if database not in databases_with_insert_functions and _run_check(wrapper, may_call_insert):
+        databases_with_insert_functions.add(database)
+    return database in databases_with_insert_functions
 
 
 def _run_check(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], T]) -> T:

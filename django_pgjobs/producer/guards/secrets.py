@@ -29,7 +29,7 @@ _ADVICE: Final = (
 _ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
 
 
-def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
+def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
     """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
     If workers of version 0.3 would misread the result, it gets a marker that makes them requeue
@@ -63,11 +63,11 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
     return guard_payload(payload, unencrypted)
 
 
-def safeguard_meta(meta: str, job_name: str) -> None:
+def check_meta_for_secrets(meta: str, job_name: str) -> None:
     """Check the project's meta for secrets, since it is never encrypted.
 
     Raises:
-        InvalidPayload: as ``safeguard``.
+        InvalidPayload: as ``protect_arguments``.
     """
     if get_settings().secrets == "allow":
         return

@@ -22,7 +22,7 @@ from ...adapters.task_objects import TaskResult, is_task_result
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
 from ...definitions.attempts.results import raise_if_misfit
-from ...definitions.tenancy.keys import key_of_tenant
+from ...definitions.tenancy.keys import resolve_tenant_key
 from ...exceptions import JobNotFound
 from ...parsing import Duration, ParseError, parse_id, short_repr
 from ...parsing.tenants import TenantKey
@@ -121,7 +121,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             TenantKeyUnknown: Only the hash of the key is known.
         """
         state = self._read()
-        return key_of_tenant(state.tenant_id, state.tenant_key)
+        return resolve_tenant_key(state.tenant_id, state.tenant_key)
 
     @property
     def is_finished(self) -> bool:

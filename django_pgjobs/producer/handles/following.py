@@ -26,7 +26,7 @@ from django.db import Error, connections
 
 from ...conf import get_settings
 from ...definitions.attempts.context import running_job
-from ...definitions.attempts.encryption import UNREADABLE
+from ...definitions.attempts.encryption import DECRYPTION_ERRORS
 from ...definitions.attempts.persistence import is_in_transaction
 from ...exceptions import ShardUnavailable
 from ...parsing import Duration
@@ -312,7 +312,7 @@ def _answer(alias: str, readers: _Readers, tenant: str | None) -> None:
     try:
         with on_shard(alias), reading_as(tenant, alias):
             outputs = find_output(list(readers.values()))
-    except UNREADABLE as error:
+    except DECRYPTION_ERRORS as error:
         # Read again for each reader alone, so that only those of the unreadable job get the error.
         for future, reader in readers.items():
             if len(readers) == 1:

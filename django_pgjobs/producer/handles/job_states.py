@@ -27,7 +27,7 @@ from django.db.models.fields.json import KT
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
-from ...definitions.attempts.encryption import RESULT, UNREADABLE
+from ...definitions.attempts.encryption import DECRYPTION_ERRORS, RESULT
 from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.attempts.results import (
     raise_if_not_stored,
@@ -154,7 +154,7 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     state = replace(state, has_details=True, progress=progress, error=error)
     # Decode the result now, unless that fails or it is typed, which means that it has objects to
     # rebuild, such as dataclasses. In both cases, leave it to decode_result().
-    with suppress(ResultNotStored, *UNREADABLE):
+    with suppress(ResultNotStored, *DECRYPTION_ERRORS):
         raise_if_not_stored(job.id, why_result_not_stored(stored))
         decrypted = RESULT.decrypt(job.id, stored)
         if not is_typed(decrypted):
@@ -177,7 +177,7 @@ def decode_result(job_id: int, state: JobState) -> JobState:
 
 def try_decode_result(job_id: int, state: JobState) -> JobState:
     """Like ``decode_result``, but leave an error for when the result is read."""
-    with suppress(ResultNotStored, *UNREADABLE):
+    with suppress(ResultNotStored, *DECRYPTION_ERRORS):
         return decode_result(job_id, state)
     return state
 

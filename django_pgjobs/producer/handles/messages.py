@@ -11,7 +11,7 @@ from django.db import connections, transaction
 
 from ...conf import get_settings
 from ...definitions.steps.values import (
-    Owner,
+    StepCipher,
     encode_within_size_limit,
     job_may_have_secrets,
     name_problem,
@@ -71,7 +71,7 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
     if get_settings().shards:
         check_transactions([alias], "message")
     # The ciphertext of a message is bound to its job and tenant.
-    owner = Owner(job_id, job.tenant_id)
+    owner = StepCipher(job_id, job.tenant_id)
     is_secret = job_may_have_secrets(job.job_name)
 
     def insert(stored_name: str) -> bool | None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_connection
-from ...definitions.steps.values import Owner
+from ...definitions.steps.values import StepCipher
 from ...shards import on_shard_of
 from ...store.failures import noting_failure
 
@@ -64,7 +64,7 @@ def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
 def _build_state(step: JobStep, status: str) -> StepState:
     result = None
     if step.result is not None and step.awaited_id is None:
-        result = Owner(step.job_id, step.tenant_id).read(step.name, step.result)
+        result = StepCipher(step.job_id, step.tenant_id).read(step.name, step.result)
     return StepState(
         name=step.name,
         kind=step.kind,

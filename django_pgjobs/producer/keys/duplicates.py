@@ -65,12 +65,12 @@ def inserts_new_job(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
 
 def inserts_with_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the new job is inserted, and its key is free in the unique index."""
-    return not holders(duplicates) and inserts_new_job(job, duplicates)
+    return not select_holders(duplicates) and inserts_new_job(job, duplicates)
 
 
 def has_conflict(duplicates: Sequence[Duplicate]) -> bool:
     """Return whether any duplicate conflicts with the new job, so that inserting isn't enough."""
-    return bool(holders(duplicates) or ever_started(duplicates) or reusable(duplicates))
+    return bool(select_holders(duplicates) or ever_started(duplicates) or reusable(duplicates))
 
 
 def duplicates_to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
@@ -97,7 +97,7 @@ def if_started_option(job: NewJob) -> str | None:
 # Filters on a job's duplicates.
 
 
-def holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+def select_holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the duplicate that has the key in the unique index, if any.
 
     The index allows only one. The others, such as a job that was added while this one was running,

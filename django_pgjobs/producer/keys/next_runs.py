@@ -36,7 +36,7 @@ from ...conf import get_settings
 from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext, rerun_state, running_job
-from ...definitions.attempts.reruns import Streak, extend_streak, streak_in
+from ...definitions.attempts.reruns import Streak, extend_streak, read_streak
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
@@ -207,7 +207,7 @@ def _next_streak(
     job: NewJob, running_row: SelfEnqueuingJob, running: JobContext, definition: JobDefinition
 ) -> Streak | None:
     """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
-    streak = streak_in(running._meta)
+    streak = read_streak(running._meta)
     requested_time = job.scheduled_at.timestamp() if job.scheduled_at else None
     # A rerun for a new time counts as other work. So extend_streak() compares the requested time
     # with streak.at, which is the time that the previous rerun asked for.

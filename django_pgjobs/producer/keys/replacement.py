@@ -65,13 +65,13 @@ from .duplicates import (
     duplicates_to_change,
     ever_started,
     has_conflict,
-    holders,
     if_started_option,
     inserts_new_job,
     inserts_with_free_key,
     not_started,
     protected_duplicates,
     reusable,
+    select_holders,
     supersedes_duplicates,
 )
 from .key_order import ContendedKeyError, Writer, wait_for_keys, without_waiting
@@ -202,7 +202,7 @@ def _wait_for_other_replaces(
         # If the holder can take new arguments, another replace would update it instead of adding a
         # job, so there is no new job to wait for.
         reusable_duplicates = reusable(conflicts.get(request, ()))
-        if holders(reusable_duplicates):
+        if select_holders(reusable_duplicates):
             continue
         # A free key is rarely contended. If it is, step 3 notices, and the next try waits here.
         if request in to_insert and key_gate(request.job) not in contended_keys:
@@ -256,7 +256,7 @@ def _lock_conflicts(
     # To add a job beside a holder that isn't locked, lock the key's record instead.
     for request, duplicates in conflicts.items():
         job = request.job
-        has_unlocked_holder = holders(duplicates) and not _locks_holder(job, duplicates)
+        has_unlocked_holder = select_holders(duplicates) and not _locks_holder(job, duplicates)
         if has_unlocked_holder and inserts_new_job(job, duplicates):
             if not may_wait:
                 raise ContendedKeyError
@@ -265,7 +265,7 @@ def _lock_conflicts(
 
 def _locks_holder(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the key has a holder whose row this enqueue locks and changes."""
-    return bool(holders(duplicates_to_change(job, duplicates)))
+    return bool(select_holders(duplicates_to_change(job, duplicates)))
 
 
 def _start_over_if_changed(
@@ -350,7 +350,7 @@ def _plan_changes(
         # Return an updated duplicate, preferably one that doesn't wait for a started one.
         candidates = reusable(duplicates) or updatable
         request.resolve(candidates[0].id, "replaced")
-    elif holders(duplicates):
+    elif select_holders(duplicates):
         changes.to_add.append(request)
     # Otherwise the key was free, and step 2 has inserted the job.
 
@@ -398,7 +398,7 @@ def _add_beside_holders(
     for request in requests:
         holder_keeps_key = any(
             holder.state in {RUNNING, BEHIND_STARTED_DUPLICATE}
-            for holder in holders(conflicts[request])
+            for holder in select_holders(conflicts[request])
         )
         job = with_shared_key(request.job) if holder_keeps_key else request.job
         copies[request] = EnqueueRequest(job)
@@ -475,7 +475,7 @@ def _move_key_to_latest(connection: BaseDatabaseWrapper, job: NewJob) -> bool:
     locked = [duplicate for duplicate in find() if duplicate.id in ids]
     for duplicate in locked:
         if duplicate.is_latest and not duplicate.holds_key:
-            _supersede(connection, holders(locked))
+            _supersede(connection, select_holders(locked))
             # Don't wait for the index: it comes before the row in the order of locks.
             with without_waiting(connection):
                 index_key(connection, duplicate.id)

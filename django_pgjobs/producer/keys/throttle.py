@@ -42,7 +42,7 @@ _HISTORY_MARGIN: Final = timedelta(days=1)
 
 #: Stands in for the id of the holder, if this transaction has taken a key for a job that it has
 #: yet to insert.
-RESERVED: Final = JobId(0)
+RESERVED_ID: Final = JobId(0)
 
 
 def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
@@ -51,7 +51,7 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
     Needs an open transaction. The requests' keys must be distinct.
     """
     # A reserved key counts as free, so that the callback that has reserved it can take it.
-    ignored_holder_ids = [RESERVED]
+    ignored_holder_ids = [RESERVED_ID]
     write = partial(_try_enqueue, ignored_holder_ids=ignored_holder_ids)
     in_key_order(connection, requests, write)
 
@@ -91,7 +91,7 @@ def _try_enqueue(
 
     # 4. Insert the jobs whose keys were free, except for reservations.
     for request in _reservations(unresolved(requests)):
-        request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
+        request.result = EnqueuedJob(RESERVED_ID, request.job.job_name, created=False)
     if to_insert := unresolved(requests):
         insert_or_find(connection, to_insert)
         # The keys were taken before the jobs had ids, so write the ids now.

@@ -46,7 +46,7 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     Raises:
         InvalidOption: the job cannot replace another one, or cannot have a key.
     """
-    job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
+    job.idempotency_key = options.idempotency_key or definition.derive_unique_key(job.payload)
     job.key_policy = definition.key_policy
     if options.dependencies:
         # An explicit idempotency_key is kept as it is, whatever the job waits for.

@@ -16,7 +16,7 @@ from ...conf.values import PgJobsSettings
 from ...schema.gate_names import LIMIT
 from ..execute import Executor, JobId, fetch_rows, fetch_values, run
 from ..history import CLOCK_SKEW
-from .queues import TARGET
+from .queues import DEFAULT_TARGET_WAIT
 from .server import read_now
 
 TENANTS_AT_MOST: Final = 50
@@ -267,7 +267,7 @@ def list_tenants(
     """
     params = {
         "tenants": None if tenants is None else sorted(tenants),
-        "target": TARGET,
+        "target": DEFAULT_TARGET_WAIT,
         "walked": _WALKED,
         "counted": PENDING_AT_MOST,
         "since": read_now(connection) - _WITHIN,

@@ -10,7 +10,7 @@ from typing import Final
 from ..execute import Executor, fetch_rows, fetch_value
 
 #: How long a job may stay pending, unless its queue sets another target.
-TARGET: Final = timedelta(minutes=5)
+DEFAULT_TARGET_WAIT: Final = timedelta(minutes=5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class QueueState:
     workers: int = 0
     draining: int = 0
     slots: int = 0
-    target: timedelta = TARGET
+    target: timedelta = DEFAULT_TARGET_WAIT
     paused_by: str = ""
     pause_reason: str = ""
     paused_for: timedelta | None = None
@@ -96,7 +96,7 @@ def read_queues(
     params = {
         "limit": limit,
         "unresponsive_after": unresponsive_after,
-        "target": TARGET,
+        "target": DEFAULT_TARGET_WAIT,
         "only": queue,
     }
     return fetch_rows(connection, "observe/read_queues", params, QueueState)

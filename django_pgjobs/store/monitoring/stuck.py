@@ -15,7 +15,7 @@ from ...schema.gate_names import SCHEDULE
 from ..connections.placeholders import JOB_COMMENT
 from ..execute import Executor, JobId, fetch_rows
 from .jobs import LOCK_WAIT, Locker
-from .queues import TARGET
+from .queues import DEFAULT_TARGET_WAIT
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,13 +216,18 @@ def list_blocked_jobs(
     reads about ``most`` jobs in all.
     """
     tenant_ids = None if tenants is None else list(tenants)
-    params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": tenant_ids}
+    params = {
+        "gates_each": gates_each,
+        "most": most,
+        "target": DEFAULT_TARGET_WAIT,
+        "tenants": tenant_ids,
+    }
     return fetch_rows(connection, "observe/list_blocked_jobs", params, BlockedJobs)
 
 
 def list_blockers(connection: Executor, gates: Collection[str], *, most: int) -> list[Blocker]:
     """Return the jobs that keep gates closed, up to ``most`` for each gate."""
-    params = {"gates": sorted(gates), "most": most, "target": TARGET}
+    params = {"gates": sorted(gates), "most": most, "target": DEFAULT_TARGET_WAIT}
     return fetch_rows(connection, "observe/list_blockers", params, Blocker) if gates else []
 
 
@@ -234,7 +239,12 @@ def list_limit_rules(connection: Executor, names: Collection[str]) -> list[Limit
 
 def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
     """Return the running jobs that may be hung."""
-    params = {"target": TARGET, "limit": limit, "prefix": JOB_COMMENT, "waited": LOCK_WAIT}
+    params = {
+        "target": DEFAULT_TARGET_WAIT,
+        "limit": limit,
+        "prefix": JOB_COMMENT,
+        "waited": LOCK_WAIT,
+    }
     return fetch_rows(connection, "observe/list_long_runs", params, LongRun)
 
 
@@ -268,7 +278,7 @@ def list_failures(
         "most": most,
         "examined": examined,
         "limit": limit,
-        "target": TARGET,
+        "target": DEFAULT_TARGET_WAIT,
         "tenants": None if tenants is None else list(tenants),
     }
     return fetch_rows(connection, "observe/list_failures", params, Failures)
@@ -276,7 +286,7 @@ def list_failures(
 
 def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) -> list[QuietBatch]:
     """Return the batches that may be stalled, among the ``walked`` oldest ids."""
-    params = {"since": since, "walked": walked, "target": TARGET}
+    params = {"since": since, "walked": walked, "target": DEFAULT_TARGET_WAIT}
     return fetch_rows(connection, "observe/list_quiet_batches", params, QuietBatch)
 
 
@@ -284,7 +294,7 @@ def list_skipped_schedules(
     connection: Executor, *, skips: int, limit: int
 ) -> list[SkippedSchedule]:
     """Return the schedules whose latest ``skips`` times, or more, were skipped."""
-    params = {"skips": skips, "target": TARGET, "limit": limit}
+    params = {"skips": skips, "target": DEFAULT_TARGET_WAIT, "limit": limit}
     return fetch_rows(connection, "observe/list_skipped_schedules", params, SkippedSchedule)
 
 

@@ -16,7 +16,7 @@ from datetime import datetime, timedelta
 
 from ...states import EXPIRED_FINGERPRINT
 from ..execute import Executor, JobId, fetch_rows, fetch_value
-from .queues import TARGET
+from .queues import DEFAULT_TARGET_WAIT
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +171,7 @@ def list_snoozing_jobs(
     Each has at least ``snoozes`` snoozes among twice as many of its latest attempts. They are
     compared with the jobs that have completed after ``since``.
     """
-    params = {"snoozes": snoozes, "walked": walked, "since": since, "target": TARGET}
+    params = {"snoozes": snoozes, "walked": walked, "since": since, "target": DEFAULT_TARGET_WAIT}
     params["started"] = find_earliest_start(connection, snoozes=snoozes, walked=walked)
     if params["started"] is None:
         return []
@@ -199,18 +199,18 @@ def list_denied_jobs(
         "since": since,
         # Leave out a group that has had no denial for this long.
         "lull": lull,
-        "target": TARGET,
+        "target": DEFAULT_TARGET_WAIT,
     }
     return fetch_rows(connection, "observe/list_denied_jobs", params, DeniedJobs)
 
 
 def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
     """Return the workflows that have waited so long for a job or batch that they may deadlock."""
-    params = {"walked": walked, "target": TARGET}
+    params = {"walked": walked, "target": DEFAULT_TARGET_WAIT}
     return fetch_rows(connection, "observe/list_long_waits", params, LongWait)
 
 
 def list_unread_messages(connection: Executor, *, walked: int, limit: int) -> list[UnreadMessage]:
     """Return the messages that stay unread while their job waits, which suggests a wrong name."""
-    params = {"walked": walked, "limit": limit, "target": TARGET}
+    params = {"walked": walked, "limit": limit, "target": DEFAULT_TARGET_WAIT}
     return fetch_rows(connection, "observe/list_unread_messages", params, UnreadMessage)

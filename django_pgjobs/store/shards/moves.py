@@ -16,7 +16,7 @@ from psycopg import sql
 from ..execute import Executor, execute, execute_alone, fetch_rows, fetch_values
 
 #: The prefix of the name of each move's prepared transaction.
-MOVE: Final = "pgjobs move"
+MOVE_NAME_PREFIX: Final = "pgjobs move"
 
 
 @dataclass(frozen=True, slots=True)

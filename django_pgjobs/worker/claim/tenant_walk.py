@@ -191,7 +191,7 @@ class TenantWalker:
             self.order.note_empty(queue)
         return []
 
-    def note_room_under_caps(self) -> None:
+    def mark_capped_queues_refilled(self) -> None:
         """Try every queue with capped tenants before empty ones, so that none of them starves."""
         for queue in self.order.active & self.walks.keys():
             if self.walks[queue].has_caps:

@@ -24,7 +24,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.arguments.payloads import encode_unkept
+from ...definitions.arguments.payloads import encode_not_stored
 from ...definitions.attempts.errors import as_ascii
 from ...definitions.registry import Registry
 from ...definitions.registry import registry as default_registry
@@ -67,7 +67,9 @@ BATCH: Final = 500
 RETRY_LOCKED_EVERY: Final = 0.5
 
 #: Stored in place of a result or an error that the database rejects.
-_REJECTED_RESULT: Final = encode_unkept("The database rejected the result. See the worker's log.")
+_REJECTED_RESULT: Final = encode_not_stored(
+    "The database rejected the result. See the worker's log."
+)
 _REJECTED_ERROR: Final = "The database rejected the text of this error. See the worker's log."
 
 

@@ -28,7 +28,7 @@ from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, JobId, WorkerId
 from ...store.finish import (
     EndedJob,
-    Renewal,
+    LeaseState,
     check_leases,
     find_force_stopped,
     renew_leases,
@@ -284,7 +284,7 @@ class Heartbeat(ServiceThread):
         self._act_on_renewals(connection, attempts, renewals)
 
     def _act_on_renewals(
-        self, connection: Executor, attempts: Sequence[Attempt], renewals: Sequence[Renewal]
+        self, connection: Executor, attempts: Sequence[Attempt], renewals: Sequence[LeaseState]
     ) -> None:
         """Interrupt the handlers of lost or cancelled attempts, and report on inspected ones."""
         by_token = {attempt.job.fence_token: attempt for attempt in attempts}

@@ -34,8 +34,8 @@ from ..frames import stack_of_thread
 from ..run.connections.cleanup import (
     clean_connections,
     close_connections,
+    mark_connections_shared,
     needs_cleaning,
-    share_connections,
 )
 from ..run.connections.redis_pools import RedisPools
 from ..run.outcomes.reporting import errors_logged, log_in_thread
@@ -172,7 +172,7 @@ class OrmThread(Executor):
         thread = threading.current_thread()
         with self._replace_lock:
             # Keep references to the thread's connections, so that the loop can check their state.
-            connections = share_connections()
+            connections = mark_connections_shared()
             self._connections = connections
         while self._threads[-1] is thread:
             if not self._run_next(thread, connections):

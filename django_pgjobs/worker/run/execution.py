@@ -64,7 +64,7 @@ from ..frames import warn_of_unsafe_reads
 from ..process_changes import once, patch
 from ..project_code import installed_project_packages
 from .atomic import run_atomically
-from .connections.cleanup import clean_connections, refresh_connections
+from .connections.cleanup import clean_connections, clean_connections_if_needed
 from .connections.other_threads import note_job_started
 from .connections.redis_pools import RedisPools, share_redis_pools
 from .executors import track_executor_calls
@@ -81,7 +81,7 @@ from .outcomes.end_attempt import (
 from .outcomes.failures import classify, requeue_for_newer_code
 from .outcomes.reporting import asend, send, sentry_scope
 from .outcomes.system_exit import is_success, track_rollbacks
-from .starts import begin, list_starts_to_record, record_starts
+from .starts import begin_attempt, list_starts_to_record, record_starts
 from .stopping.deadlines import Deadline, DeadlineWatch, SlotTimer, explain_timeout
 from .stopping.halts import halt_leftover_calls
 from .stopping.interrupts import release_logging_locks
@@ -190,7 +190,7 @@ class Execution(_BaseExecution):
         if (definition := self._find_definition_or_requeue(chunk)) is None:
             return
         timeout = _prepare_timeout(definition, chunk)
-        refresh_connections()
+        clean_connections_if_needed()
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
         variables = copy_context()
         if len(variables):
@@ -246,7 +246,7 @@ class Execution(_BaseExecution):
 
     def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
         """Call the handler through the middleware, within its deadline if it has one."""
-        begin(ready)
+        begin_attempt(ready)
         context = ready[0].context
         chain = self.chain
         try:
@@ -340,7 +340,7 @@ class AsyncExecution(_BaseExecution):
         return ready
 
     async def _call(self, definition: JobDefinition, ready: Chunk) -> Any:
-        begin(ready)
+        begin_attempt(ready)
         context = ready[0].context
         try:
             if self.chain is None:
@@ -435,12 +435,12 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     # Rebuild objects from the handler's annotations; a Typed holds the data of one. Then check
     # that a later attempt would get the same objects.
     if is_outdated or Typed in map(type, arguments.values()):
-        built = definition.rebuilt(arguments)
+        built = definition.rebuild_arguments(arguments)
         check_attempt(
             definition.receiver,
             arguments,
             built,
-            lambda: definition.rebuilt(_read_current(definition, attempt)),
+            lambda: definition.rebuild_arguments(_read_current(definition, attempt)),
             # The arguments come from upcast or from a schedule, and not from an enqueue.
             is_converted=is_outdated or attempt.context.slot is not None,
         )

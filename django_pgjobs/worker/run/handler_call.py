@@ -41,7 +41,7 @@ from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
 from .connections.cleanup import cancel_queries
 from .event_loops import prepare_loop
-from .stacks import task_noted
+from .stacks import noting_task
 from .stopping.halts import Haltable, HaltableExecutor, await_haltable
 from .stopping.programs import kill_awaited_programs, kill_programs
 from .stopping.sharing import middleware_in_use
@@ -175,7 +175,7 @@ async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobCo
 
 async def _await_noted(result: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
     """Like ``_await``, but register the task, so that the worker can inspect or cancel it."""
-    with task_noted(context):
+    with noting_task(context):
         return await _await(result, lifecycle, context)
 
 
@@ -206,7 +206,7 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
     """Like ``acall``, but register the task, so that the worker can inspect or cancel it."""
-    with task_noted(context):
+    with noting_task(context):
         return await acall(definition, context)
 
 

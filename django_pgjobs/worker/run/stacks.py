@@ -30,7 +30,7 @@ _noted_tasks: Final[dict[int, tuple[asyncio.Task[Any], int]]] = {}
 
 
 @contextmanager
-def task_noted(context: JobContext) -> Iterator[None]:
+def noting_task(context: JobContext) -> Iterator[None]:
     """Register the current task as the one that runs a job's handler.
 
     The pool can't find that task itself: it sees only the asgiref adapter that is waiting for it.

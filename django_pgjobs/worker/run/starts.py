@@ -58,7 +58,7 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
     raise JobInterrupted("The job could not start: its lease is lost, or its row is locked.")
 
 
-def begin(attempts: Sequence[Attempt]) -> None:
+def begin_attempt(attempts: Sequence[Attempt]) -> None:
     """Mark attempts as running. Raise JobInterrupted if another thread has already ended one."""
     for attempt in attempts:
         attempt.started_at = perf_counter()

@@ -9,7 +9,7 @@ from html.parser import HTMLParser
 import pytest
 from django.contrib import admin
 
-from django_pgjobs.definitions.arguments.payloads import encode_unkept
+from django_pgjobs.definitions.arguments.payloads import encode_not_stored
 from django_pgjobs.models import JobAttempt, JobWorker
 from tests import factories
 from tests.admin.conftest import MODELS, VIEW_ALL, url
@@ -326,7 +326,7 @@ def test_hostile_text_is_shown_as_it_is(operator):
 
 
 def test_the_page_of_a_job_says_why_its_result_was_not_stored(client_of):
-    result = json.loads(encode_unkept("The result is nan, which JSON does not have."))
+    result = json.loads(encode_not_stored("The result is nan, which JSON does not have."))
     job = factories.completed_job(result=result)
 
     page = page_of(client_of(*VIEW_ALL, "view_payload"), "completedjob", job.pk)

@@ -150,7 +150,7 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
         (Pace(), OutcomeCounts(), 0, 0, Batch(1_000)),
         (Pace(rate=10), OutcomeCounts(), 0, 1, Batch(10)),
         (Pace(rate=10), OutcomeCounts(), 0, 3600, Batch(20)),
-        (Pace(rate=0.5), OutcomeCounts(), 0, 1, Batch(0, credit=SECOND)),
+        (Pace(rate=0.5), OutcomeCounts(), 0, 1, Batch(0, unused_time=SECOND)),
         (Pace(rate=0.5), OutcomeCounts(), 0, 3600, Batch(1)),
         (Pace(rate=5_000), OutcomeCounts(), 0, 1, Batch(1_000)),
         (Pace(rate=0.25), OutcomeCounts(), 0, 3600, Batch(1)),

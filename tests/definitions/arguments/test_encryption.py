@@ -22,7 +22,7 @@ from django_pgjobs.definitions.attempts.encryption import (
     RESULT,
     should_encrypt_values,
 )
-from django_pgjobs.definitions.steps.values import Owner
+from django_pgjobs.definitions.steps.values import StepCipher
 from django_pgjobs.exceptions import UndecodablePayload
 from tests import factories
 from tests.store.rows import select
@@ -149,4 +149,4 @@ def test_a_result_cannot_pass_for_another_kind_of_value(kind):
 
 def test_the_result_of_a_step_is_bound_to_its_tenant():
     with pytest.raises(UndecodablePayload):
-        Owner(1, tenant_id=2).read("a", Owner(1, tenant_id=1).encrypt("a", "7"))
+        StepCipher(1, tenant_id=2).read("a", StepCipher(1, tenant_id=1).encrypt("a", "7"))

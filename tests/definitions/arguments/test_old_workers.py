@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.arguments.old_workers import guard_payload, unguard_result
 from django_pgjobs.definitions.arguments.payloads import encode_payload, encode_value
-from django_pgjobs.definitions.steps.values import Owner
+from django_pgjobs.definitions.steps.values import StepCipher
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_only_newer_types_get_a_guard(value, is_guarded):
 def test_the_result_of_a_step_gets_a_guard(settings, encrypts):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
 
-    stored = Owner(1, 0).encrypt("a", encode_value((7,), "result"), encrypts=encrypts)
+    stored = StepCipher(1, 0).encrypt("a", encode_value((7,), "result"), encrypts=encrypts)
 
     assert json.loads(stored)["$encrypted"][0] == "needs django-pgjobs 0.4"
 

@@ -158,7 +158,7 @@ def test_an_argument_does_not_survive_a_removed_field(declare, make, place):
     stored = declare(handler).definition.storable({"export": value})
 
     with pytest.raises(InvalidPayload, match="no field"):
-        declare(deployed).definition.rebuilt(stored)
+        declare(deployed).definition.rebuild_arguments(stored)
 
 
 def test_the_error_has_the_data_but_does_not_quote_it(returning, declare):

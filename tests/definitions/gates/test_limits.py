@@ -198,10 +198,12 @@ def test_an_argument_can_set_the_cost(cost, payload, found):
 
 
 def test_a_group_is_named_by_its_arguments():
-    assert declare().group_of('{"customer": 7}') is None
-    assert declare(group_by="customer").group_of('{"customer": 7}') == "customer=7"
-    assert declare(group_by=["customer", "size"]).group_of("{}") == "customer,size=0,1"
-    assert len(declare(group_by="customer").group_of(f'{{"customer": "{"x" * 999}"}}')) <= 255
+    assert declare().derive_group_key('{"customer": 7}') is None
+    assert declare(group_by="customer").derive_group_key('{"customer": 7}') == "customer=7"
+    assert declare(group_by=["customer", "size"]).derive_group_key("{}") == "customer,size=0,1"
+    assert (
+        len(declare(group_by="customer").derive_group_key(f'{{"customer": "{"x" * 999}"}}')) <= 255
+    )
 
 
 @pytest.mark.parametrize(
@@ -224,8 +226,8 @@ def test_a_value_has_one_key_however_it_is_written(values, keys):
     definition = declare(group_by="customer", unique_by="customer")
     payloads = [encode_payload({"customer": value}, max_bytes=999) for value in values]
 
-    assert len(set(map(definition.group_of, payloads))) == keys
-    assert len(set(map(definition.unique_key_of, payloads))) == keys
+    assert len(set(map(definition.derive_group_key, payloads))) == keys
+    assert len(set(map(definition.derive_unique_key, payloads))) == keys
 
 
 def test_an_exhausted_limit_does_not_hide_another_error_of_its_group():
@@ -269,4 +271,4 @@ def test_a_key_may_use_an_omitted_one_of_kwargs():
 
     definition = JobDefinition(name="x", function=collect, group_by="customer")
 
-    assert definition.group_of("{}") == "customer=null"
+    assert definition.derive_group_key("{}") == "customer=null"

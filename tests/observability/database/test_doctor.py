@@ -134,7 +134,7 @@ def impatient(monkeypatch):
     monkeypatch.setattr(server_checks, "MAX_RETAINED_WAL", 0)
     monkeypatch.setattr(table_checks, "MAX_DEAD_ROWS", 0)
     # The statistics may still count the live rows of earlier tests.
-    monkeypatch.setattr(table_checks, "_DEAD_FOR_EACH", 0)
+    monkeypatch.setattr(table_checks, "_MAX_DEAD_PER_LIVE_ROW", 0)
 
 
 @pytest.mark.slow

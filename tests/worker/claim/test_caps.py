@@ -196,7 +196,7 @@ def served_under_a_cap(connection, claims, *, others: int = 0) -> Counter[str]:
     while served.total() < 24:
         jobs = [job for _ in range(3) for job in claims.claim(connection, 2)]
         finish(connection, jobs)
-        claims.note_room_under_caps()
+        claims.mark_capped_queues_refilled()
         served.update(job.queue_name for job in jobs if job.tenant_id == 1)
     return served
 

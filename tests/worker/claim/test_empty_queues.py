@@ -175,7 +175,7 @@ def test_a_free_slot_under_a_cap_is_not_offered_to_empty_queues(connection, reco
     finish(connection, claims.claim(connection, 1))
     assert claims.claim(connection, 1) == []
 
-    claims.note_room_under_caps()
+    claims.mark_capped_queues_refilled()
 
     assert claims.claim(recording, 1, needs_refill=lambda: True) == []
     assert recording.take() == []

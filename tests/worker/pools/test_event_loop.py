@@ -17,7 +17,7 @@ from django.db import connection, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Cancel, Retry, signals
-from django_pgjobs.definitions.arguments.payloads import encode_unkept
+from django_pgjobs.definitions.arguments.payloads import encode_not_stored
 from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
 from django_pgjobs.definitions.attempts.timeouts import TimeoutExtension
 from django_pgjobs.states import Outcome
@@ -328,7 +328,7 @@ def test_a_result_that_cannot_be_kept_does_not_undo_the_success(loop):
     async def handler():
         return NoText()
 
-    assert loop.run(handler) == [success_of(1, 101, encode_unkept("9"))]
+    assert loop.run(handler) == [success_of(1, 101, encode_not_stored("9"))]
 
 
 @pytest.mark.parametrize("error", [RuntimeError, SystemExit, KeyboardInterrupt])

@@ -17,7 +17,7 @@ from django.utils import timezone, translation
 from django_pgjobs import Backoff, Cancel, JobContext, Retry, Snooze, signals
 from django_pgjobs.definitions.arguments.payloads import (
     decode_value,
-    encode_unkept,
+    encode_not_stored,
     not_stored_reason,
 )
 from django_pgjobs.definitions.definition import JobDefinition
@@ -343,7 +343,7 @@ def test_a_result_whose_methods_exit_does_not_undo_the_success(run):
     def handler():
         return NoText()
 
-    assert run(handler) == success_of(7, 99, encode_unkept("9"))
+    assert run(handler) == success_of(7, 99, encode_not_stored("9"))
 
 
 @pytest.mark.parametrize("kind", HOSTILE)

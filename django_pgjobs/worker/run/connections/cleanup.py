@@ -94,7 +94,7 @@ _thread: Final = _ThreadState()
 connection_created.connect(_thread.note_connection, weak=False)
 
 
-def share_connections() -> list[BaseDatabaseWrapper]:
+def mark_connections_shared() -> list[BaseDatabaseWrapper]:
     """Note that async jobs share this thread's connections, and return them."""
     _thread.is_shared = True
     _install_drivers()
@@ -109,7 +109,7 @@ def _install_drivers() -> None:
             install_driver(connections[alias])
 
 
-def refresh_connections() -> None:
+def clean_connections_if_needed() -> None:
     """Before a job, close the connections that have become obsolete since the previous one."""
     open_connections = _thread.open_connections
     if open_connections is None:

@@ -78,10 +78,11 @@ def _with_active_pools(create: Callable[..., BaseCache]) -> Callable[..., BaseCa
 def _find_pools(by_alias: dict[str, _Shared], alias: str, configuration: object) -> dict[int, Any]:
     shared = by_alias.get(alias)
     now = monotonic()
-    is_recent = shared is not None and now - shared.used_at < _MAX_IDLE_SECONDS
-    if shared and is_recent and shared.configuration == configuration:
-        pools = shared.pools
-    else:
-        pools = {}
-    by_alias[alias] = _Shared(configuration, pools, now)
-    return pools
+    if (
+        shared is None
+        or shared.configuration != configuration
+        or now - shared.used_at >= _MAX_IDLE_SECONDS
+    ):
+        shared = _Shared(configuration, {}, used_at=now)
+    by_alias[alias] = shared._replace(used_at=now)
+    return shared.pools

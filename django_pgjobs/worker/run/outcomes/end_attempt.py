@@ -26,7 +26,7 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
-from ....definitions.arguments.payloads import encode_unkept
+from ....definitions.arguments.payloads import encode_not_stored
 from ....definitions.attempts.chunks import ChunkedJob, Completion
 from ....definitions.attempts.context import (
     StopReason,
@@ -154,7 +154,7 @@ def build_success(attempt: Attempt, result: Any) -> Success:
         reason = error_message_text(error)
         log(logging.ERROR, message, reason, job.id, job.job_name)
         # In place of the result, store a note on why it is missing.
-        outcome.result = encode_unkept(reason)
+        outcome.result = encode_not_stored(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
     return outcome
 

@@ -98,7 +98,7 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         ending = _uninspectable_failure(attempt, inspection_error)
     with suppress(BaseException):
         # Let the kind of job, such as a Celery task, adjust the ending.
-        ending = attempt.lifecycle.amend(ending, attempt.context, error)
+        ending = attempt.lifecycle.amend_ending(ending, attempt.context, error)
     stored_log = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
     return ending if stored_log is None else replace(ending, log=stored_log)
 

@@ -372,7 +372,7 @@ def stop_sparing_libraries(thread_id: int) -> None:
 
 def may_raise_in(frame: FrameType, since: float) -> bool:
     """Return whether a safe point may raise an exception that was due at the time ``since``."""
-    if safe_points.is_in_cleanup_block(frame) and not _is_cleanup_time_up(since):
+    if safe_points.is_in_finally_or_except(frame) and not _is_cleanup_time_up(since):
         return False
     frames = own_frames(frame)
     is_interruptible = frames[0] in _interruptible_frames(frames, in_imports=True)

@@ -339,7 +339,7 @@ def can_raise_for_return(frame: FrameType, caller: FrameType) -> bool:
     return is_end_of_loop or _get_layout(caller.f_code).should_replace_result(caller.f_lasti)
 
 
-def is_in_cleanup_block(frame: FrameType) -> bool:
+def is_in_finally_or_except(frame: FrameType) -> bool:
     """Like ``is_cleaning_up`` for one frame, but entering or exiting a ``with`` doesn't count."""
     layout = _get_layout(frame.f_code)
     line = layout.line_at(frame.f_lasti)

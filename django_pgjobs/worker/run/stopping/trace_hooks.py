@@ -108,7 +108,7 @@ class TraceHook:
             self.paused_in = None
             self._update_all_events()
 
-    def events_of(self, code: CodeType) -> int:
+    def needed_events_for(self, code: CodeType) -> int:
         """Return a bit mask of the events that the hook now needs from a code object."""
         if (paused_in := self.paused_in) is None:
             return self.events.get(id(code), 0)
@@ -199,7 +199,9 @@ def _update_events(code: CodeType) -> None:
 
 
 def _needed_events(code: CodeType) -> int:
-    return max((trace_hook.events_of(code) for trace_hook in _trace_hooks.copy()), default=0)
+    return max(
+        (trace_hook.needed_events_for(code) for trace_hook in _trace_hooks.copy()), default=0
+    )
 
 
 def _all_local_events() -> int:

@@ -18,7 +18,7 @@ from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.outcomes.failures import requeued
-from django_pgjobs.worker.run.starts import begin
+from django_pgjobs.worker.run.starts import begin_attempt
 from tests import factories
 from tests.store import calls
 from tests.worker.finishing import claim, write
@@ -198,7 +198,7 @@ def test_a_snooze_stays_as_the_handler_chose_it(declare, repeat):
 @pytest.mark.parametrize(("has_begun", "delays"), [(True, GROWING), (False, [0] * 13)])
 def test_a_handler_that_is_always_interrupted_slows_down(repeat, has_begun, delays):
     def interrupt(attempt):
-        begin([attempt] if has_begun else [])
+        begin_attempt([attempt] if has_begun else [])
         return requeued(attempt)
 
     factories.pending_job()
