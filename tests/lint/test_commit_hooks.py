@@ -31,7 +31,7 @@ HOOKS = {
     "producer/gates/after_commit.py: unblock_after_commit": "Maintenance unblocks the jobs.",
     "producer/gates/late_members.py: cancel_added_members": "The signal isn't sent.",
     "producer/handles/messages.py: write_message": "Maintenance resumes the job.",
-    "producer/keys/replacement.py: _resolve": (
+    "producer/keys/replacement.py: _change_duplicates": (
         "The old job is still superseded, unless its successor is erased while it runs."
     ),
     "producer/keys/replacement.py: _take_key_after_commit": (

@@ -341,16 +341,16 @@ class Search:
             # texts, but that doesn't make the job the person's.
             self.tenant_keys.take_from(row.pk, meta)
         self.texts.search(walk([*values.values()]), subject, skipped_keys=meta)
-        is_external = TASK_ID in meta
-        if is_external:
+        is_celery_task = TASK_ID in meta
+        if is_celery_task:
             task_id = str(meta[TASK_ID])
             self._job_by_celery_result[CELERY_RESULT, task_id] = subject
             if task_id in self.tasks.matching_results:
                 self._found.add(subject)
         if subject not in self._found:
-            self._search_payload(row, subject, is_external=is_external)
+            self._search_payload(row, subject, is_celery_task=is_celery_task)
 
-    def _search_payload(self, row: Any, subject: Subject, *, is_external: bool) -> None:
+    def _search_payload(self, row: Any, subject: Subject, *, is_celery_task: bool) -> None:
         """Decode a row's payload, and search it for the texts and the arguments.
 
         If nothing matches, note any part that couldn't be read, because it may hide a match.
@@ -362,7 +362,7 @@ class Search:
         except (EncryptionKeyMissing, UndecodablePayload):
             self.unreadable.add(label)
             return
-        message = read_message(payload, allows_custom_serializers=True) if is_external else None
+        message = read_message(payload, allows_custom_serializers=True) if is_celery_task else None
         argument_dicts = self.arguments.read_argument_dicts(payload, row.job_name, subject)
         # ``is_in_message`` searches a readable Celery message for the texts itself.
         has_readable_message = message and message.headers

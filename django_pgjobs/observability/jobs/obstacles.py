@@ -202,8 +202,8 @@ def explain_queue_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def explain_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
-    is_external = TASK_ID in (job.meta or ())
-    if not (snapshot.vitals.workers or is_external):
+    is_celery_task = TASK_ID in (job.meta or ())
+    if not (snapshot.vitals.workers or is_celery_task):
         yield _("No workers are running. Start one with manage.py pgjobs_worker.")
     elif snapshot.workers_serving(job.queue_name):
         return
@@ -211,7 +211,7 @@ def explain_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]
         text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
         advice = _("Stop draining one of them, or start another worker.")
         yield f"{text} {advice}"
-    elif is_external:
+    elif is_celery_task:
         text = _("Queue '%(queue)s' has no workers. Start one: celery worker -Q %(queue)s")
         yield text % {"queue": job.queue_name}
     else:

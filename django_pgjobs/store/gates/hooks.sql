@@ -68,7 +68,7 @@ CROSS JOIN LATERAL (
     SELECT jobs_active.job_name
     FROM jobs_active
     WHERE jobs_active.id = wanted.id
-        AND @is_external(jobs_active)
+        AND @is_celery_task(jobs_active)
     LIMIT 1
 ) AS task
 CROSS JOIN (SELECT @hook_options(job_hooks) FROM job_hooks WHERE job_hooks.hook_name = @SETTLE LIMIT 1) AS hook

@@ -38,9 +38,9 @@ NULL AS cause_gate
 -- is_suspect(job): whether a job was in flight in so many lost processes that it may be what kills them.
 (@job.losses >= @SUSPECT_AFTER)
 
--- is_external(job): whether the Celery transport has sent a job.
+-- is_celery_task(job): whether the Celery transport has sent a job.
 (@job.meta ? 'celery')
 
 -- is_success_irrevocable(job): whether it is too late to cancel a job whose handler has returned.
 -- A Celery task has stored its result and continued its chain, and an atomic job has committed.
-(@is_external(@job) OR @receipt(@job.id) IS NOT NULL)
+(@is_celery_task(@job) OR @receipt(@job.id) IS NOT NULL)
