@@ -53,7 +53,12 @@ def _find_primary(model: type[Model], hints: dict[str, Any], job_id: int) -> str
     """Return the database that a model is written to, or None if its table isn't there.
 
     A model may exist only in a read-only database, such as a data warehouse. Its reads must still
-    go there, so None leaves them to the next router.
+    go there, so None leaves them to the next router. The first case that applies decides:
+
+    1. Migrations create the table in the write database: return that database.
+    2. No router names a write database: return None.
+    3. A query shows that the write database lacks the table: return None.
+    4. Otherwise, return the write database.
     """
     primary = router.db_for_write(model, **hints)
     if model._meta.managed and router.allow_migrate_model(primary, model):

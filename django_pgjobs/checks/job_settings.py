@@ -156,6 +156,7 @@ def _is_surely_unknown(name: str) -> bool:
     failed = registry.failed_imports
     if any(name.startswith(f"{failure.module}.") for failure in failed):
         return False
+    # ``worker_discoverer`` finds the jobs that only workers load. It is None if none are left.
     has_loaded_everything = registry.worker_discoverer is None and not failed
     if has_loaded_everything:
         return True
@@ -170,7 +171,7 @@ def _is_surely_unknown(name: str) -> bool:
 
 
 def _job_module(job: JobDefinition) -> str:
-    # Celery tasks often have custom names, which say nothing about their modules.
+    # A foreign job is a Celery task. Those often have custom names, which don't show the module.
     return job.function.__module__ if job.is_foreign else job.name.rpartition(".")[0]
 
 

@@ -41,8 +41,8 @@ MAX_RELEASE_LENGTH: Final = 200
 #: were recorded, so the rows must still be there.
 _MIN_RETENTION: Final = timedelta(hours=1)
 
-#: The longest OUTAGE_TOLERANCE. A handler's steps wait ten minutes for the database, and the
-#: handler must not outlast that. Its outcome may then wait another ten minutes, and the sum must
+#: The longest OUTAGE_TOLERANCE. It must stay below the ten minutes for which a handler's steps
+#: wait for the database. The outcome may then wait another ten minutes, and 5 + 10 minutes must
 #: stay within the shortest retention.
 _MAX_OUTAGE_TOLERANCE: Final = timedelta(minutes=5)
 

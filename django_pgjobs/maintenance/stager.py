@@ -61,6 +61,7 @@ class Expirer:
         # Outbox events that were not delivered in time become dead instead of cancelled.
         if dead := expire_retries(connection, limit=batch_size, events=True):
             events = list_expired_events(connection, dead)
+            # No worker reports these deaths, so use the signal for those that the reaper finds.
             for event in events:
                 signals.attempt_lost.send_robust(type(self), attempt=event)
             count_endings(connection, events)

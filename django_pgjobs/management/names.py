@@ -68,6 +68,7 @@ class _Names:
                 for model in (CronSchedule, JobPause)
                 for name in model.objects.values_list("job_name", flat=True).distinct()
             }
+        # This returns all queues. ``limit`` only bounds their counts of jobs, which aren't needed.
         served = read_queues(
             get_connection(), limit=1, unresponsive_after=get_settings().unresponsive_after
         )
@@ -146,7 +147,8 @@ def _find_job(name: str, names: _Names) -> str | None:
     # Try the exact case first, and then ignore case.
     for fold in (str, str.lower):
         matches = [known for known in names.known if fold(f".{known}").endswith(fold(f".{name}"))]
-        # A job's former name and its current one may both match, which isn't ambiguous.
+        # A job's former name and its current one may both match, which isn't ambiguous. Both
+        # lead to the same definition object, so count the objects.
         distinct_jobs = {id(registry.find(match) or match) for match in matches}
         if len(matches) > 1 and len(distinct_jobs) == 1:
             return registry.get(matches[0]).name

@@ -20,15 +20,19 @@ class JobWorker(models.Model):
     queues = TextListField(_("queues"))
     concurrency = models.IntegerField(_("concurrency"))
     running = models.IntegerField(_("running"), default=0)
+    # For example, {"email": {"all": 10, "free": 3}}.
     slots = models.JSONField(_("slots by queue"), default=dict)
     started_at = models.DateTimeField(_("started at"))
     heartbeat_at = models.DateTimeField(_("last seen"))
+    # The channel on which the worker listens for NOTIFY, or None if it only polls.
     channel = models.TextField(_("channel"), null=True)
     idle_queues = TextListField(_("idle for queues"), default=list)
     idle_since = models.DateTimeField(_("idle since"), null=True)
     release = models.TextField(_("release"), default="", blank=True)
     memory_bytes = models.BigIntegerField(_("memory"), default=0)
     is_draining = models.BooleanField(_("draining"), default=False)
+    # The worker's codebase, the schedules that differ between its code and the database, and since
+    # when any have differed. All are None until the worker has compared them.
     schedule_owner = models.TextField(null=True)
     unsynced_schedules = TextListField(null=True)
     unsynced_since = models.DateTimeField(null=True)

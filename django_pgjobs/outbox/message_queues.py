@@ -131,12 +131,14 @@ class _Client:
             disconnect(self._connection)
             if not was_open or monotonic() - started >= self._seconds:
                 return error
-        # The connection may have dropped, or the queue been deleted, since the last event.
+        # The connection may have dropped, or the queue been deleted, since the last event. This
+        # retries only once, because ``was_open`` is False in the next call.
         return self.send(event)
 
     def _publish(self, event: Event) -> Exception | None:
         if self._producer is None:
-            # Without a callback, py-amqp raises for an unroutable message: its queue was deleted.
+            # A message to a queue is unroutable only if the queue was deleted. We want an error
+            # then, and py-amqp raises one if it has no callback.
             returned = self._returned
             on_return = (
                 None if self._exchange is None else lambda *message: returned.append(message)

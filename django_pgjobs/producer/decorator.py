@@ -261,6 +261,7 @@ def schedule(
         raise InvalidSchedule(
             f"schedule() takes a function decorated with @job or @task, not {job!r}."
         )
+    # ``...`` means that cron was left out, which is an error without ``every``. None is allowed.
     if cron is not ...:
         options["cron"] = cron
     new_schedule = declare_schedule(definition, name=name, arguments=arguments, **options)
@@ -279,6 +280,7 @@ def _is_importing() -> bool:
         for frame, _line in walk_stack(inspect.currentframe())
         if frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__") != "__main__"
     ]
+    # Code that exec() runs is named "<module>" too, so require the globals of an imported module.
     return any(
         scope is getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None)
         for scope in scopes

@@ -28,6 +28,7 @@ class RedrivenJob:
     Attributes:
         is_redriven: False if it stays as it was, because its key is taken.
         is_dependent: it was cancelled because of its parents.
+        has_run: it had started before it ended.
     """
 
     id: JobId
@@ -41,7 +42,10 @@ class RedrivenJob:
 
 @dataclass(frozen=True, slots=True)
 class RedriveCheck:
-    """A dead or cancelled job, the key that it needs, and the job that is in its way, if any."""
+    """A dead or cancelled job, the key that it needs, and the job that is in its way, if any.
+
+    ``is_erased`` means that its arguments were erased, so it can't be redriven.
+    """
 
     id: JobId
     is_erased: bool
@@ -91,7 +95,7 @@ def find_taken_keys(
 ) -> dict[JobId, bool]:
     """Return the jobs that can't have their keys under a new job name.
 
-    Each maps to True if its key has newer arguments, and to False if another job holds the key.
+    Each maps to True if it would be superseded, and to False if another job holds the key.
     """
     ids = [job.id for job in jobs]
     keys = [job.idempotency_key for job in jobs]

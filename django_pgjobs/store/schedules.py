@@ -215,6 +215,9 @@ def interrupt_backoffs(
 ) -> list[str]:
     """Give an extra, early try to jobs whose default backoff keeps their schedules from firing.
 
+    For example, an hourly schedule's run has failed, and backs off past the next hour, while runs
+    must not overlap. It is tried at that hour, and resumes its backoff if it fails again.
+
     ``due_ats`` has the time of each job's try. Return the queues of those that are now pending.
     """
     params = {"ids": list(due_ats), "due_ats": list(due_ats.values()), "now": now}

@@ -148,6 +148,7 @@ def run_jobs(
     _check_options(crash_after, crash_after_step, replay_steps, max_jobs)
     runs: list[JobRun] = []
     run_attempt = partial(_run_to_next_step, stops={}) if replay_steps else _run_to_end
+    # If the test has called advance() and also moved its frozen clock, count that time only once.
     undo_double_counting()
     with helper_calls, ExitStack() as stack:
         workers = [
@@ -206,6 +207,8 @@ def _claim_all(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Atte
         worker.maintain()
     while claimed := _claim_next(workers):
         worker, attempt = claimed
+        # There is no heartbeat thread, so the handler's own calls store progress and check for a
+        # cancellation.
         worker.install_relay(attempt)
         yield worker, attempt
 
@@ -341,7 +344,7 @@ def _build_run(attempt: Attempt, outcome: Outcome, error: BaseException | None =
 
 @contextmanager
 def _collect_errors() -> Iterator[dict[int, BaseException]]:
-    """Collect the exception of each failed job by job id, since an ending has only its text."""
+    """Collect the exception of each failed job by job id, since an outcome has only its text."""
     errors: dict[int, BaseException] = {}
 
     def note(*, error: BaseException | None, context: JobContext, **named: Any) -> None:

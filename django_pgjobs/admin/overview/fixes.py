@@ -151,7 +151,7 @@ class Fix:
         action: An admin action of the list at ``url`` to run immediately. Empty for a link.
         key: The primary key of the row to run ``action`` on.
         about: The URL of the page that shows the problem's subject.
-        pause: The URL of a further button, which pauses the problem's jobs.
+        pause: The URL of a further button, which pauses the problem's jobs. page.py sets it.
         retry: The URL of a button that retries the jobs that have the error but aren't dead yet.
         about_label: The text of a button that opens ``about``.
         is_alternative: Whether this button applies a later remedy, because the first has none.
@@ -199,7 +199,14 @@ def is_visible(problem: Problem, request: HttpRequest) -> bool:
 
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
-    """Return the button that fixes a problem or, failing that, shows its subject."""
+    """Return a problem's leading button, which carries the others. None if it has no page.
+
+    The leading button is the first of these that the user may press:
+
+    1. The main button: the usual one for the subject, or else that of the first remedy.
+    2. An alternative: the button of a later remedy, or the one that deletes the jobs.
+    3. The link to the problem's subject.
+    """
     # A problem whose key starts with MORE stands for several, so it has no single page.
     link = None if problem.key.startswith(f"{MORE}:") else _subject_link(problem, request)
     if link is None:
@@ -209,21 +216,19 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
         return Fix(_("Send message…"), url, about=link.url)
     # A remedy that has no button, or one that the user may not press, leaves None in this list.
     buttons = [_remedy_button(remedy, request) for remedy in problem.remedies]
-    # The main button is the usual one for the subject, or else that of the first remedy.
     main = _redrive_button(problem, request)
     if main is None:
         main = _subject_button(problem.subject, problem.name, request)
     if main is None and buttons:
         main = buttons.pop(0)
     buttons.append(_delete_button(problem, request))
-    # Without a main button, lead with an alternative, or else with the link to the subject.
     available = [button for button in (main, *buttons) if button]
-    first, *others = available or [link]
+    leading, *others = available or [link]
     return replace(
-        first,
+        leading,
         about=link.url,
         about_label=link.label,
-        is_alternative=main is None and first is not link,
+        is_alternative=main is None and leading is not link,
         others=tuple(others),
         retry=_url_to_retry(problem, request),
     )
@@ -300,8 +305,8 @@ def _filter_of_dead_or_expired(problem: Problem, request: HttpRequest) -> dict[s
         query |= {"status": "cancelled", "fingerprint": EXPIRED_FINGERPRINT, "queue": problem.name}
     if problem.error_classes:
         query |= {"job": problem.job_name, "error_classes": problem.error_classes}
-    # Leave out the webhooks that failed because of a customer's endpoint, as the problem does. For
-    # a user who is limited to some tenants, problems count those too.
+    # The filter must match the jobs that the problem counts. Webhooks that failed because of a
+    # customer's endpoint are counted only for a user who is limited to some tenants.
     if problem.job_name in EVENT_JOBS and tenant_scope(request.user) is None:
         query["fault"] = "site"
     return query

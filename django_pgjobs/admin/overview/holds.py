@@ -47,7 +47,8 @@ _COUNTED_AT_MOST: Final = 1_000
 class HealthDataWithHolds(HealthData):
     """Health data, plus the holds on limits, keys and tenants.
 
-    It is a separate class because workers may not read who has set a hold.
+    It is a separate class because the workers' role has no grant on the audit log, which says who
+    has set a hold.
     """
 
     holds: list[StoredHold]
@@ -122,7 +123,10 @@ def read_with_holds(
 
 
 def _gate_and_its_parents(gate: str) -> set[str]:
-    """Return the gates whose overrides apply at a gate: its own, its tenant's and its limit's."""
+    """Return the gates whose overrides apply at a gate: its own, its tenant's and its limit's.
+
+    For ``limit api/tenant 7,"eu"``, the other two are ``limit api/tenant 7`` and ``limit api``.
+    """
     limit, _slash, key = gate.partition("/")
     tenant, _arguments = split_key(key)
     if tenant is None:

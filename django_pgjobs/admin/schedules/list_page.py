@@ -1,4 +1,7 @@
-"""The schedule list: late schedules first, then by next run, each with its recent runs."""
+"""The schedule list: late schedules first, then by next run, each with its recent runs.
+
+The confirmation for pausing a schedule is here too.
+"""
 
 from __future__ import annotations
 
@@ -195,9 +198,11 @@ def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
     """Draw one bar per run: up in proportion to its run time, or down if it failed."""
     in_order = list(reversed(runs))
     failed = [run.status in _FAILED for run in in_order]
+    # In pixels from the top. A failed run's bar is 7 long, and starts 1 below the axis.
     axis = SPARKLINE_HEIGHT - 8 if any(failed) else SPARKLINE_HEIGHT - 1
     longest = max((run.took for run in in_order if run.took), default=timedelta(0))
-    # SVG path data. Each bar moves to its x on the axis, and draws a vertical line from there.
+    # SVG path data. Each bar moves to its x on the axis, 2.5 pixels into its column, and draws a
+    # vertical line from there.
     up = ""
     down = ""
     for index, run in enumerate(in_order):

@@ -6,8 +6,8 @@
 A *hook* is the ``on_failure`` job of another job, which is its *source*. A hook receives its
 source's arguments, so it must encrypt those that the source encrypts.
 
-The *keys* in this module are unique keys, group keys and tenant keys. They are stored as plain
-text, so an encrypted argument stays readable if one of them contains it.
+A *key* in this module is a unique key, group key or tenant key, never an encryption key.
+Keys are stored as text, so an encrypted argument stays readable if one of them contains it.
 """
 
 from __future__ import annotations
@@ -78,6 +78,7 @@ class EncryptionPolicy:
         if encrypted and isinstance(self._job, DjangoTaskDefinition):
             for name in sorted(names_in_keys(self._job)):
                 yield name, "unique_by or a limit keeps a copy"
+        # A tenant's key is stored after its type, as in "text:ann@example.com".
         if encrypted and str(_read_meta(row).get(TENANT_KEY)).startswith("text:"):
             yield "(tenant)", "the tenant's key is stored with the job"
 

@@ -60,8 +60,8 @@ class _ProcessState:
     def get_tracer(self, task: Any) -> Any:
         """Return the tracer of a task, which a worker builds only once."""
         if self.tracers is None:
-            # This is run_jobs(). Leave out note_body_ended(), so that the next step of a chain is
-            # sent in the test's transaction.
+            # This is run_jobs(). In a worker, note_body_ended() keeps later sends, such as the
+            # next task of a chain, out of the open transaction. Here they must join the test's.
             return internals.build_tracer(task, HOSTNAME)
         if task not in self.tracers:
             tracer = internals.build_tracer(task, HOSTNAME)
@@ -90,7 +90,8 @@ def open_message(
     if queue != raw["queue"] and internals.accepts_queue(app, queue):
         # The job was moved. Name its new queue in the message, so that Celery sends retries there.
         route.update(exchange="", routing_key=queue)
-    # The message is redelivered if its job has been claimed more than once since it was stored.
+    # raw["claims"] is the job's number of claims when the message was stored. One more claim is
+    # the first delivery, and any further one is a redelivery.
     route["redelivered"] = context.claims > raw["claims"] + 1
     return raw, body if raw["is_text"] else base64.b64decode(body)
 
@@ -190,6 +191,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     try:
         if not request.revoked():
             signals.task_received.send(sender=process.consumer, request=request)
+        # If the task asks for a retry, an error in a callback or the backend must not lose it.
         with delivery.protecting_retry():
             # This calls delivery.apply_async(), or raises if the task is revoked or has expired.
             request.execute_using_pool(delivery)

@@ -142,6 +142,7 @@ class _ParentWithoutResult(EndedParent):
     @property
     def result(self) -> Any:
         reason = self._arguments[-1]
+        # This always raises, because there is a reason.
         raise_if_not_stored(self.id, reason)
 
     # The inherited versions of these methods would read the result.
@@ -171,6 +172,7 @@ class _ParentWithMisfit(_ParentWithoutResult):
     @property
     def result(self) -> Any:
         reason = self._arguments[-1]
+        # This always raises, because it is given a Misfit.
         raise_if_misfit(self.id, Misfit(reason, self._data))
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -118,7 +118,8 @@ def _from_sunday_as_7(part: str) -> str:
 
     Spring's week runs from Monday (1) to Sunday (7), so a step such as ``*/2`` selects other days
     than here. The result is a list of our numbers, or ``*`` for the whole week. Any other part is
-    returned unchanged.
+    returned unchanged. So ``*/2`` becomes ``1,3,5,0``, ``sun-sun`` becomes ``*``, and ``1-5``
+    stays.
     """
     span = _SPAN.fullmatch(part.lower())
     if span is None or not (span["last"] or span["step"]):
@@ -132,6 +133,7 @@ def _from_sunday_as_7(part: str) -> str:
     first = 1 if span["first"] == "*" else number(span["first"])
     last = _DAYS_IN_WEEK
     if span["last"]:
+        # At the start of a range, Sunday is 0, so that it comes before the last day.
         first %= _DAYS_IN_WEEK
         last = number(span["last"])
     days = [str(day % _DAYS_IN_WEEK) for day in range(first, last + 1, int(span["step"] or 1))]
@@ -144,7 +146,8 @@ def _from_sunday_as_1(weekdays: str) -> str:
     """Convert the weekdays of Quartz and AWS, where Sunday is 1 and a lone L is Saturday."""
     if weekdays.lower() == "l":
         return "6"
-    # 0 becomes -1 and 8 becomes 9, which are invalid here as they are there.
+    # Subtract 1 from each number. An invalid one must stay invalid, so 8 becomes 9: 7 would be
+    # accepted here as Sunday.
     return _WEEKDAY_NUMBER.sub(
         lambda match: "9" if match[0] == "8" else str(int(match[0]) - 1), weekdays
     )

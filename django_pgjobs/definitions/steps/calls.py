@@ -3,7 +3,25 @@
 The *journal* (journal.py) stores the job's steps. A *try* is one call of a step's function. A step
 with its own ``max_attempts`` gets further tries, and the job is suspended between them, which uses
 none of the job's attempts. A *free retry* doesn't count against the step's ``max_attempts``
-either. A step gets one if the failure isn't its fault, as during a deploy.
+either. The job counts its free retries by cause, to limit them or to slow them down.
+
+When the function raises, the first row that applies decides what happens:
+
+=======================  =========================  ===========================================
+Cause                    Result                     What is counted
+=======================  =========================  ===========================================
+Outage, timeout, snooze  The error is raised        No try. The worker treats it as in any job.
+Shutdown signal          The job is suspended       A free retry
+Missing migration        The error is raised        A free retry, when the worker requeues it
+Permanent error          The step fails             Nothing
+Open circuit breaker     The job is suspended       A free retry, if the step has retries
+Other, with tries left   The job is suspended       A try, in ``step.retries``
+Other, on the last try   The step fails             Nothing
+=======================  =========================  ===========================================
+
+When a step *fails*, the handler gets its error, and may catch it and go on. The rows for a
+shutdown and a migration apply only while the job has free retries left for that cause, and not if
+the step or the job has ``max_attempts=1``.
 """
 
 from __future__ import annotations
@@ -168,9 +186,11 @@ class Call:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
         if self._is_unstorable:
-            # Store that the function has succeeded, but its result couldn't be stored.
+            # open() stores the step as unfinished, here with a note that its function succeeded.
             with suppress(Error, LeaseLost):
                 journal.open(step, is_unstorable=True)
+        # A step that runs only once has stored its start, which forbids another. If the error is a
+        # snooze, clear that, because the function has asked to be called again.
         journal.forget_start(step, error)
         # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
         # find_limit_exhausted() finds a LimitExhausted even inside an exception group.
@@ -198,14 +218,15 @@ class Call:
         used_tries = step.retries if is_free_retry else try_number
         delay = self._next_backoff(try_number, error) if used_tries < max_tries else None
         if delay is None:
-            # No try is left, or the error is permanent. A final failure makes the job dead if the
-            # handler doesn't catch it.
+            # No try is left, or the error is permanent, so fail() raises it. A final failure makes
+            # the job dead if the handler doesn't catch it.
             journal.fail(step, error, is_final=self.max_attempts is not None)
         if is_free_retry:
             # Slow these tries down, because max_attempts doesn't limit them.
             retry = next_free_retry(journal.context, "breaker")
             delay = max(delay, minimum_retry_delay(retry.number))
             journal.free_retries = retry.counts
+        # The worker reports the error from this list, because the handler never gets it.
         journal.retries.append(StepRetry(step.name, error, try_number, max_tries))
         self._suspend_for_retry(replace(step, retries=used_tries), error, delay, try_number)
 
@@ -215,8 +236,11 @@ class Call:
             return
         retry = next_free_retry(self.journal.context, "unmigrated")
         if retry.is_allowed:
-            # The worker requeues the job, and the step keeps its tries.
+            # The step keeps its tries. The worker counts the free retry when it requeues the job,
+            # in _requeue_until_migrated().
             raise error
+        # None is left, so the caller counts a try, and may suspend the job. A suspension clears
+        # the job's counts unless it is given some, and the free retries would start all over.
         self.journal.free_retries = retry.counts
 
     def _suspend_if_signaled(self, step: Step, error: Exception) -> None:
@@ -226,6 +250,7 @@ class Call:
         """
         context = self.journal.context
         wait_for_stop_signal(context, error)
+        # is_caused_by_shutdown() also checks that a free retry is left.
         if is_caused_by_shutdown(context, error) and not isinstance(error, Cancel):
             self.journal.free_retries = next_free_retry(context, SHUTDOWN).counts
             self._suspend_for_retry(step, error, timedelta(0), step.retries + 1)

@@ -10,7 +10,8 @@ nothing, because one address may lead to several poolers.
 
 So behind a pooler, we set parameters and prepare statements only if ``SESSION_POOLING`` says that
 it is safe. ``LISTEN`` is also allowed in a *reset session*: a backend that we have seen the pooler
-clean with ``DISCARD ALL`` when its client disconnected, and not before.
+clean with ``DISCARD ALL`` when its client disconnected. A pooler that cleans it while the client
+is still connected doesn't qualify, because that would drop the ``LISTEN``.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ class Dependency:
 
         Success is stricter than failure, which is stricter than end.
         """
-        # The alphabetical order of the three words is also their order of strictness.
+        # Comparing the words works because "end" < "failure" < "success".
         return max(self, other, key=lambda dependency: dependency.wants)
 
 
@@ -142,7 +142,8 @@ class BatchProgress:
 def gates_opened_by(job_id: JobId, batch_id: int) -> list[str]:
     """Return the gates that may open when a job finishes.
 
-    ``batch_id`` is the job's own id if the job has dependents but is not in a batch.
+    ``batch_id`` is the job's column of that name, which doubles as the mark of a job with
+    dependents: a marked job that isn't in a batch has its own id there.
     """
     if batch_id == job_id:
         return [f"{JOB}{job_id}"]
@@ -288,7 +289,8 @@ def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | No
 def find_contended(connection: Executor, ids: Iterable[int]) -> dict[JobId, bool]:
     """Return the jobs that a cancellation has missed because another session had locked them.
 
-    Each maps to True if it is a dependent, and another session has a redrive open.
+    Each maps to True if a redrive may hold its lock: the job is a dependent, and another session
+    has a redrive open. The caller chooses by that how long to wait for the lock.
     """
     return dict(run(connection, "dependencies/find_contended", {"ids": bigints(ids)}))
 

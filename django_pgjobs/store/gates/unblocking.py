@@ -3,10 +3,14 @@
 Unblocking is only a hint. An unblocked job is claimed like any other, and admission checks its
 gates again. So any process may run these statements at any time.
 
-The tenants in a limit's line take *turns*. A *use* is a start that counts against a rate limit,
-and an *exhaustion* is a handler's report that the service accepts no more calls for a time.
-``site_share`` is the fraction of the permits that jobs without a tenant get out of turn when a
-crowd is waiting.
+The tenants in a limit's line take *turns*, in the order of their ids. Suppose that tenants 3 and 7
+have jobs blocked at ``limit api``, tenant 3 was served last, and one permit becomes free. Then
+``unblock_limits`` makes tenant 7's first job pending, and returns one ``UnblockedLimit`` with that
+job's queue and id.
+
+A *use* is a start that counts against a rate limit, and an *exhaustion* is a handler's report that
+the service accepts no more calls for a time. ``site_share`` is the fraction of the permits that
+jobs without a tenant get out of turn when a crowd is waiting.
 """
 
 from __future__ import annotations
@@ -42,10 +46,12 @@ class UnblockedLimit:
 
     Attributes:
         queues: the queue of each unblocked job.
-        job_id: one of the unblocked jobs, or else an earlier one that hasn't started.
+        job_id: a job that this call has unblocked, or else one from an earlier call that still has
+            its ticket. Maintenance checks it later: if it is still pending, the line has stalled.
         opens_in: the time until a use of the rate, an exhaustion or a ticket expires.
-        paused_tenant: a tenant that can't use its turn, because it or its job's queue is paused.
-            None if no other tenant is waiting.
+        paused_tenant: a tenant that holds up other tenants, if any. Its job was unblocked but
+            can't start, because the tenant or the job's queue is paused. The caller passes the
+            tenant to ``unblock_stalled``, so that the others get their turns.
     """
 
     gate: str
@@ -84,8 +90,8 @@ def unblock_limits(
 ) -> list[UnblockedLimit]:
     """Unblock as many jobs as the limits have capacity for.
 
-    ``gates`` maps each limit to the tenant to start after if it has no recorded turn. Only tests
-    pass ``now``.
+    ``gates`` maps each limit's gate to the tenant that was served last. That is only a default,
+    for a limit that has no record of whose turn it is. Only tests pass ``now``.
     """
     names = list(gates)
     limits = []
@@ -114,7 +120,11 @@ def _unblock_lines(connection: Executor, params: Mapping[str, Any]) -> list[tupl
 
 
 def sweep_schedules(connection: Executor, gates: Iterable[str]) -> list[str]:
-    """Delete the permits of finished runs. Return the schedules' gates that block jobs."""
+    """Return those of the schedules' gates that have blocked jobs, and tidy up the others.
+
+    A schedule's gate is a limit with one permit, which starts its runs one at a time. Where no job
+    is blocked, this deletes the permits of finished runs, and ``unblock_limits`` isn't needed.
+    """
     return fetch_values(connection, "gates/sweep_schedules", {"gates": list(gates)})
 
 
@@ -136,8 +146,13 @@ def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
 def unblock_stalled(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
     """Unblock jobs whether or not their limits have room; return the queue of each.
 
-    This is for a line whose unblocked jobs aren't being claimed, and so would leave it only one at
-    a time. ``gates`` maps each limit to the tenant to start with.
+    A line *stalls* when the jobs at its front can't start, as when their queue is paused: each
+    check unblocks only a few of them, and the jobs behind them wait although permits are free.
+    This takes up to ``limit`` jobs out of the lines at once, so that the others reach the front.
+    Admission blocks a job again if it still has to wait.
+
+    ``gates`` maps each limit's gate to the tenant whose jobs go first. Tenants with higher ids
+    follow.
     """
     params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
     return fetch_values(connection, "gates/unblock_stalled", params)
@@ -149,7 +164,11 @@ def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[Unclaimed
 
 
 def read_heads(connection: Executor, gates: Iterable[str]) -> list[FirstInLine]:
-    """Return the first blocked job at each limit, and the one whose turn it is."""
+    """Return up to two blocked jobs for each limit.
+
+    They are the first job of the tenant with the lowest id, and the first job of the tenant whose
+    turn it is. If that is the same tenant, the limit has one row.
+    """
     return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, FirstInLine)
 
 

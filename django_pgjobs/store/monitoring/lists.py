@@ -40,7 +40,7 @@ class WorkerRow:
     Attributes:
         memory_bytes: the resident memory of the worker's main process.
         is_draining: an operator has told it to stop claiming jobs.
-        is_unresponsive: it has missed several heartbeats.
+        is_unresponsive: it has missed two heartbeats.
         job_names: the names of its running jobs, the most frequent first.
         job_counts: how many jobs it runs of each name.
         leases_end: when its last lease expires. A dead worker's jobs are requeued by then.
@@ -259,8 +259,9 @@ def list_tenants(
 ) -> list[TenantRow]:
     """Return the tenants that have jobs, the longest waiting first.
 
-    Their retries are counted among the ``waiting`` jobs that are due soonest. ``with_blocked``
-    makes a blocked job count toward a tenant's wait, if it is due and depends on no other job.
+    ``waiting`` is the most waiting jobs to read, soonest due first, to count the tenants' retries.
+    ``with_blocked`` makes a blocked job count toward a tenant's wait, if it is due and depends on
+    no other job.
 
     Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
     times come from each tenant's latest jobs in the history.

@@ -113,8 +113,9 @@ class IdleBackoff:
     def note_woken(self, queue: str) -> None:
         """Note that the worker was notified of a job in ``queue``.
 
-        A producer may read the mark long before it commits. If the mark is gone by then, the
-        worker must withdraw it again, which passes the notification on to another worker.
+        A producer may read the mark long before it commits, so a notification can arrive for a
+        queue that is no longer in the mark. Then set the mark to unknown, so that
+        ``Sleeper.withdraw`` runs again and wakes another worker for the job.
         """
         self._polls_left = POLLS_AFTER_WAKE
         if self._marked is not None and queue not in self._marked:

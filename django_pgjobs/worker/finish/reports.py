@@ -91,14 +91,17 @@ class ReportThread(VitalThread):
         self._collect_at = 0.0
 
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Add a finished attempt's memory to the total, until ``stop_counting`` is called."""
+        """Add a finished attempt's memory to the total, until ``stop_counting`` is called.
+
+        If the total is too high and reporting has stalled, abridge the attempt's report instead.
+        This may also run the garbage collector.
+        """
         size = _estimate_size(attempt, outcome)
         # ``attempt.report`` is the function that makes the report, or None if there is none.
         is_negligible = attempt.report is None and size < _REPORT_BYTES
         if is_negligible or not self.is_alive():
             return
         self._collect_garbage(size)
-        # Over the limit and without progress, abridge the report instead of counting the attempt.
         if self._total_bytes() < _PAUSE_AT:
             self._stalls_at = monotonic() + _STALLED_AFTER
         elif monotonic() >= self._stalls_at:
@@ -146,8 +149,8 @@ class ReportThread(VitalThread):
         make_report, attempt.report = attempt.report, None
         is_unreported = make_report is None and isinstance(attempt.outcome, UnsuccessfulEnding)
         if is_unreported and stored and is_dead_from_interruption(attempt, stored):
-            # The requeue has made the job dead, because its only attempt had started. A pool that
-            # does its own reporting doesn't learn of that, so report it here.
+            # A job with max_attempts=1 must not start twice, so requeuing it after its start has
+            # made it dead. Only the stored status shows that, and no report was prepared for it.
             make_report = _abridged_report(attempt)
         if make_report is None or stored is None:
             # There is nothing to report.
@@ -170,7 +173,8 @@ class ReportThread(VitalThread):
         made_before = None
         while self.is_alive() and made_before != self._reports_made:
             made_before = self._reports_made
-            # Another shard may have used up the time.
+            # Wait at least a second. A worker's shards share the time for a shutdown, so
+            # ``timeout`` may be zero by now.
             self.join(max(timeout, 1.0))
 
     def _total_bytes(self) -> int:

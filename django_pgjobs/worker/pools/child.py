@@ -245,12 +245,13 @@ class Child:
             attempt = self._attempt
             progress = _build_progress_message(attempt) if attempt is not None else None
             with self._send_lock:
-                # Read it again under the lock: never send anything after a job's Done message.
+                # Read it again under the lock: this thread must say nothing of a job after Done.
                 running = self._attempt
                 if running is None:
                     continue
                 if running.context._stop_reason and running.must_defer_cancellation:
-                    # The job was told to stop, but has work to record first: put off the kill.
+                    # The job was told to stop, but a running step must be recorded first: put off
+                    # the kill.
                     self._jobs.send_bytes(encode(Shielded()))
                 is_new = (attempt, progress) != last_sent
                 if progress is not None and is_new and self._attempt is attempt:

@@ -1,4 +1,4 @@
-"""The handle on a process that the template has forked."""
+"""The handle on a child that was forked from the template process, which loaded the project."""
 
 from __future__ import annotations
 

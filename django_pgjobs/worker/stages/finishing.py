@@ -59,5 +59,8 @@ class RecordedAttempt:
 
     @property
     def reported_status(self) -> JobStatus:
-        """The job's status for metrics and exit codes. An expected error must alert no one."""
+        """The job's status for metrics and exit codes.
+
+        After an expected error, it is FAILED even if the job is dead, so that no one is alerted.
+        """
         return JobStatus.FAILED if is_expected_failure(self.outcome) else self.stored.status

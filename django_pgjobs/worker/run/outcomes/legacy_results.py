@@ -29,7 +29,11 @@ def adapt_result(text: str, alias: str) -> str:
 
 
 def has_legacy_results(alias: str) -> bool:
-    """Return whether 0.3 may read a database's results. Each process asks the database once."""
+    """Return whether 0.3 may read a database's results.
+
+    Unless ``PGJOBS["LEGACY_RESULTS"]`` decides, assume so if the database was upgraded from 0.3.
+    Each process asks the database once.
+    """
     if (choice := get_settings().legacy_results) is not None:
         return choice
     try:
