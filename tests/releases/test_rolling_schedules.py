@@ -25,7 +25,8 @@ RUNS = (
 
 
 def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(code_of, site):
-    old = code_of(RELEASES[-1])
+    # The last release without STRICT_SCHEDULES.
+    old = code_of([release for release in RELEASES if release.format == 15][-1])
 
     @contextmanager
     def running(code, command="pgjobs_worker", *options):
