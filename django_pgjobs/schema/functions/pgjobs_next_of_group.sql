@@ -1,7 +1,7 @@
 -- The job whose turn it is in a group: the one that has started, or else the first in commit order.
 --
 -- It passes over a job that is not due, or that waits for other jobs. A successor that waits for its
--- predecessor's on_failure hook keeps its position: a hook has no group, so the two can't deadlock.
+-- predecessor's on_failure hook keeps its position, because the user has declared no parent for it.
 -- The planner inlines this function.
 CREATE FUNCTION pgjobs_next_of_group(group_gate text) RETURNS TABLE (job_id bigint, place bigint)
 LANGUAGE sql STABLE AS $$

@@ -7,14 +7,15 @@ Only its connection pools are shared, because they are thread-safe. The backend 
 own, with whatever the job sets on it. Other backends share nothing: async jobs would read each
 other's Memcached replies.
 
-Pools that no job has asked for lately are replaced. A NAT gateway or a load balancer may have
-forgotten their idle connections, and the next job's first command would fail.
+The pools are replaced after a minute. A NAT gateway or a load balancer forgets a connection that
+is idle for much longer, and a job's first command on it would fail.
 """
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial, wraps
 from time import monotonic
@@ -27,15 +28,15 @@ from ....adapters.django import REDIS_POOLS, take_redis_pools_from
 from ...process_changes import once, patch
 
 #: Well below the idle timeouts of the clouds' gateways, which are about four minutes or more.
-_MAX_IDLE_SECONDS: Final = 60
+_MAX_AGE_SECONDS: Final = 60
 
 
 class _Shared(NamedTuple):
-    """The pools of one alias, their servers and options, and when a job last asked for them."""
+    """The pools of one alias, their servers and options, and when they were created."""
 
     configuration: object
     pools: dict[int, Any]
-    used_at: float
+    created_at: float
 
 
 _active: Final[ContextVar[dict[str, _Shared]]] = ContextVar("pgjobs_redis_pools")
@@ -78,11 +79,18 @@ def _with_active_pools(create: Callable[..., BaseCache]) -> Callable[..., BaseCa
 def _find_pools(by_alias: dict[str, _Shared], alias: str, configuration: object) -> dict[int, Any]:
     shared = by_alias.get(alias)
     now = monotonic()
-    if (
-        shared is None
-        or shared.configuration != configuration
-        or now - shared.used_at >= _MAX_IDLE_SECONDS
-    ):
-        shared = _Shared(configuration, {}, used_at=now)
-    by_alias[alias] = shared._replace(used_at=now)
+    if shared is not None and now - shared.created_at >= _MAX_AGE_SECONDS:
+        _close_idle_connections(shared)
+        shared = None
+    if shared is None or shared.configuration != configuration:
+        shared = _Shared(configuration, {}, created_at=now)
+        by_alias[alias] = shared
     return shared.pools
+
+
+def _close_idle_connections(shared: _Shared) -> None:
+    """Don't wait for the garbage collector, but spare a connection that an async job is using."""
+    for pool in list(shared.pools.values()):
+        # Some pool classes can only close all of their connections.
+        with suppress(TypeError):
+            pool.disconnect(inuse_connections=False)

@@ -89,16 +89,31 @@ def test_a_connection_is_shared_until_a_job_times_out(db, declare, identify):
     assert first == second != last
 
 
-@pytest.mark.parametrize(("pause", "connections"), [(50, 1), (70, 3)])
-def test_a_connection_is_not_reused_after_an_idle_minute(
-    db, monkeypatch, identify, pause, connections
-):
+@pytest.mark.parametrize(("pause", "connections"), [(20, 1), (40, 2), (70, 3)])
+def test_a_connection_is_replaced_after_a_minute(db, monkeypatch, identify, pause, connections):
     monkeypatch.setattr(redis_pools, "monotonic", count(step=pause).__next__)
     handles = [identify.enqueue() for _ in range(3)]
 
     run_jobs()
 
     assert len({get_job(handle.id).result for handle in handles}) == connections
+
+
+def test_a_replaced_connection_is_closed(db, monkeypatch, declare):
+    monkeypatch.setattr(redis_pools, "monotonic", count(step=70).__next__)
+    kept_from_the_collector = []
+
+    @declare
+    def list_connections():
+        kept_from_the_collector.append(client())
+        return [client().client_id(), [int(other["id"]) for other in client().client_list()]]
+
+    handles = [list_connections.enqueue() for _ in range(2)]
+
+    run_jobs()
+
+    (first, _), (_, connected_later) = (get_job(handle.id).result for handle in handles)
+    assert first not in connected_later
 
 
 def test_a_subclass_shares_nothing(db, settings, backend, identify):
