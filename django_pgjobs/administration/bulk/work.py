@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
 
 from django.db import transaction
 from django.db.models.functions import Now
@@ -27,9 +26,6 @@ from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
 from .requests import requested_filter
-
-#: How many of the most recently redriven jobs an action keeps in ``watched``.
-_WATCHED_AT_MOST: Final = BATCH
 
 
 def work_on(act_id: int) -> int:
@@ -90,7 +86,8 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
         after_id=after_id,
         done=act.done + len(changed_ids),
         skipped=act.skipped + len(ids) - len(changed_ids),
-        watched=[*act.watched, *changed_ids][-_WATCHED_AT_MOST:] if kind.tracks_outcomes else [],
+        # Only the most recently redriven jobs.
+        watched=[*act.watched, *changed_ids][-BATCH:] if kind.tracks_outcomes else [],
         stepped_at=stepped_at,
         ended_at=None if has_more else now,
     )
