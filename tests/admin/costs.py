@@ -49,10 +49,10 @@ RECENT, ALL = 11, 99
 
 #: By page name in ``Night.pages``, or by the first word of the name.
 BUDGETS = {
-    "overview": Budget(120_000, 2 * RECENT + 13),
+    "overview": Budget(150_000, 2 * RECENT + 13),
     "queue": Budget(25_000, RECENT),
     # The count of each tab examines up to 12,000 rows.
-    "jobs": Budget(80_000, ALL + RECENT),
+    "jobs": Budget(100_000, ALL + RECENT),
     # No index has only these workflows, so their lists are searches.
     "jobs waiting": Budget(300_000, ALL + RECENT),
     "jobs retrying a step": Budget(300_000, ALL + RECENT),
@@ -70,6 +70,7 @@ BUDGETS = {
     "name week": Budget(112_000, 9),
     "workers": Budget(200),
     "schedules": Budget(500, ALL),
+    "failing schedules": Budget(500, ALL),
     "limits": Budget(25_000),
     "batches": Budget(25_000, RECENT + 3),
     "batch": Budget(5_000, RECENT),

@@ -10,9 +10,9 @@ from django_pgjobs import enqueue_batch
 from django_pgjobs.states import JobStatus
 from tests import factories
 from tests.admin.conftest import MODELS, url
-from tests.admin.costs import cost_of
+from tests.admin.costs import budget_of, cost_of
 from tests.app.jobs import noop
-from tests.night import ADMIN
+from tests.night import ADMIN, Night
 
 pytestmark = pytest.mark.django_db
 
@@ -67,3 +67,11 @@ def test_more_rows_need_no_more_queries(admin_client):
 
     assert all(few.values())
     assert count_queries() == few
+
+
+@pytest.mark.slow
+def test_every_page_has_a_budget_for_the_run_at_scale(connection):
+    night = Night()
+    night.fill(connection)
+
+    assert all(budget_of(name) for name in night.pages())
