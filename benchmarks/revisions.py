@@ -182,17 +182,25 @@ def _compare_orm_jobs(context: Context, sides: Sides, stack: ExitStack) -> None:
     if not HAS_PROC:
         print("revisions: orm is left out, it needs Linux")
         return
-    ways = {}
-    for name, side in sides.items():
-        connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
-        log = stack.enter_context(TemporaryFile("w"))  # noqa: SIM115
-        worker = stack.enter_context(side.worker(log=log))
-        ways[name] = partial(_run_orm_jobs, side, worker.pid, connection)
-    turns = take_turns(ways, context.pick(80, 15))
+    turns = defaultdict[str, list[tuple[float, float]]](list)
+    # Two processes of the same code can differ by 4% for as long as they run, so use several.
+    for _ in range(context.pick(8, 1)):
+        with stack:
+            ways = {name: _start_orm_worker(side, stack) for name, side in sides.items()}
+            for name, figures in take_turns(ways, 15).items():
+                turns[name] += figures
     rates = {name: [rate for rate, _ in turns[name]] for name in turns}
     costs = {name: [cost for _, cost in turns[name]] for name in turns}
     context.report.add("revisions", _row("orm", rates))
     context.report.add("revisions_cpu", _row("worker, orm", costs))
+
+
+def _start_orm_worker(side: Side, stack: ExitStack) -> Callable[[], tuple[float, float]]:
+    """Run a worker until ``stack`` closes, and return a function that measures one burst on it."""
+    connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
+    log = stack.enter_context(TemporaryFile("w"))  # noqa: SIM115
+    worker = stack.enter_context(side.worker(log=log))
+    return partial(_run_orm_jobs, side, worker.pid, connection)
 
 
 def _run_orm_jobs(
