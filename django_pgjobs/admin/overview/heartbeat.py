@@ -2,7 +2,7 @@
 
 This isn't a worker's heartbeat. It is a periodic request to ``ALERT_HEARTBEAT_URL``, where an
 outside monitor raises the alarm if the requests stop. They are withheld while no channel can
-deliver an alert, so that somebody still finds out.
+deliver an alert, so that the monitor alerts the operators instead.
 """
 
 from __future__ import annotations
