@@ -73,6 +73,6 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.14.3"
+__version__ = "0.14.4"
 
 _moved_modules.install()

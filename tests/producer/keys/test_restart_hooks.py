@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs import JobContext, get_job, operations
+from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability.diagnosis import diagnose_row
@@ -216,3 +216,72 @@ class TestInAGroup:
         run_jobs()
 
         assert done == ["report"]
+
+
+class TestAHookThatWaitsForAJob:
+    """The successor and a later report are in the group "account"."""
+
+    @pytest.fixture(params=["job", "batch", "duplicate", "dependent", "workflow"])
+    def start_deleting(self, request, declare, done):
+        """A function that enqueues a deletion in a group, and returns what to wait for."""
+
+        @declare(name="delete", unique_by=[])
+        def delete():
+            done.append("delete")
+
+        @declare(name="child")
+        def child(context: JobContext, group: str):
+            deletion = delete.using(group=group)
+            context.wait_for_job("end", context.step("start", lambda: deletion.enqueue().id))
+
+        def start(group):
+            deletion = delete.using(group=group)
+            if request.param == "workflow":
+                return "job", child.enqueue(group).id
+            if request.param == "dependent":
+                return "job", noop.using(after=deletion.enqueue()).enqueue().id
+            if request.param == "job":
+                return "job", deletion.enqueue().id
+            if request.param == "duplicate":
+                deletion.enqueue()
+            return "batch", enqueue_batch([deletion.prepare()]).id
+
+        return start
+
+    @pytest.fixture
+    def restart_and_report(self, declare, settings, done, start_deleting):
+        settings.PGJOBS = {"EXACT_OUTCOMES": True, "FULL_REPLACE": True}
+        operations.pause("cleanup")
+
+        @declare(name="clean_up", queue="cleanup")
+        def clean_up(context: JobContext, label: str):
+            kind, awaited = context.step("start", lambda: list(start_deleting(label)))
+            wait = context.wait_for_batch if kind == "batch" else context.wait_for_job
+            wait("end", awaited)
+            done.append("cleaned")
+
+        @declare(name="export", unique_by=[], on_failure=clean_up)
+        def export(context: JobContext, label: str):
+            if not context.is_cancelled:
+                done.append(label)
+
+        @declare(name="report")
+        def report():
+            done.append("report")
+
+        def play(*, deleting_in):
+            restart(export.using(group="account"), label=deleting_in)
+            report.using(group="account").enqueue()
+            run_hooks()
+
+        return play
+
+    def test_the_group_goes_on_if_that_job_is_in_it(self, restart_and_report, done):
+        restart_and_report(deleting_in="account")
+
+        assert done == ["report", "delete", "cleaned", "new"]
+
+    def test_the_successor_keeps_its_position_otherwise(self, restart_and_report, done):
+        restart_and_report(deleting_in="other")
+
+        assert done == ["delete", "cleaned", "new", "report"]

@@ -10,9 +10,12 @@
 -- is_prepaid(job): whether a job continues work that its rate limits have counted. end_attempts sets the mark.
 (@job.meta -> 'prepaid' IS NOT NULL AND @job.losses = 0)
 
--- has_finished(parent_id): whether a wait for a job or batch is over. A batch includes the jobs in its `outsiders`.
+-- outsiders_of(batch_id): the ids, as text, of the jobs outside a batch that it waits for in place of their duplicates.
+jsonb_array_elements_text((SELECT batch.outsiders FROM job_batches AS batch WHERE batch.id = @batch_id))
+
+-- has_finished(parent_id): whether a wait for a job or batch is over. A batch includes its outsiders.
 (NOT @is_awaited(@parent_id) AND NOT EXISTS (
-    SELECT FROM jsonb_array_elements_text((SELECT batch.outsiders FROM job_batches AS batch WHERE batch.id = @parent_id)) AS outsider (id)
+    SELECT FROM @outsiders_of(@parent_id) AS outsider (id)
     WHERE @is_unfinished(outsider.id::bigint)
 ))
 
