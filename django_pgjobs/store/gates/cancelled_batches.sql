@@ -43,7 +43,8 @@ WHERE member.batch_id = %(batch_id)s::bigint
     AND member.id > %(after_id)s::bigint
     AND @is_of_tenants(member)
 ORDER BY member.id
-LIMIT %(limit)s::integer
+-- The subquery hides the value from the planner, which without statistics would sort the whole batch for each page.
+LIMIT (SELECT %(limit)s::integer)
 
 
 -- dependencies/find_cancelled_batches: find which of some batches are cancelled.
