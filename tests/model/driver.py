@@ -18,6 +18,7 @@ from hypothesis.stateful import run_state_machine_as_test
 
 import django_pgjobs
 from tests.model.cases import Disagreement, shorten
+from tests.seeds import ignore_source_constants
 
 CALLS_PER_GAME = 40
 
@@ -86,6 +87,7 @@ def as_case(calls, error):
 
 def main(seed=None, games=(), cases=(), shortens=False):
     """Play some games of a seed, or replay earlier cases. Report those that fail."""
+    ignore_source_constants()
     django.setup()
     call_command("migrate", verbosity=0)
     events = Counter()

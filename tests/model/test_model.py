@@ -46,7 +46,7 @@ def test_overridden_limits_agree_with_the_model():
 @pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_restarts_agree_with_the_model():
-    report = run_driver(seed=SEED, games=list(range(31, 41)))
+    report = run_driver(seed=SEED, games=[*range(31, 41), *range(131, 141)])
 
     assert [describe(case) for case in report["cases"]] == []
     keys = ("unique_by", "unique_for", "idempotency_key")
