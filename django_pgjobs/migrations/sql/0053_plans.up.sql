@@ -11,15 +11,18 @@ BEGIN
             UNION
             SELECT next.id
             FROM awaited
-            CROSS JOIN LATERAL (
-                SELECT wait.awaited_id
+            LEFT JOIN LATERAL (
+                SELECT job.id, job.status, job.claims, job.held_by, ('group ' || job.tenant_id || '/' || job.group_key) AS gate
                 FROM jobs_active AS job
-                JOIN pgjobs_steps AS wait ON (wait.job_id = job.id AND job.status::text = 'retryable' AND wait.claim = job.claims AND wait.finished_at IS NULL)
                 WHERE job.id = awaited.id
+                LIMIT 1
+            ) AS job ON true
+            CROSS JOIN LATERAL (
+                SELECT wait.awaited_id FROM pgjobs_steps AS wait WHERE (wait.job_id = job.id AND job.status::text = 'retryable' AND wait.claim = job.claims AND wait.finished_at IS NULL)
                 UNION ALL
-                SELECT split_part(job.held_by, ' ', 2)::bigint
-                FROM jobs_active AS job
-                WHERE job.id = awaited.id AND coalesce(starts_with(job.held_by, 'job ') OR starts_with(job.held_by, 'batch '), false)
+                SELECT split_part(job.held_by, ' ', 2)::bigint WHERE coalesce(starts_with(job.held_by, 'job ') OR starts_with(job.held_by, 'batch '), false)
+                UNION ALL
+                (SELECT job_id FROM job_places WHERE gate = job.gate AND ((SELECT probed.id FROM jobs_active AS probed WHERE probed.id = job_id) IS NOT NULL) ORDER BY place LIMIT 1)
                 UNION ALL
                 (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = awaited.id ORDER BY member.id LIMIT 1000)
                 UNION ALL

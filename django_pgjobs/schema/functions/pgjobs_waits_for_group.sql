@@ -1,4 +1,4 @@
--- Whether a job waits for an unfinished job of a group, directly or through other jobs and batches.
+-- Whether a job waits for an unfinished job of a group, directly or through other jobs, batches and groups.
 --
 -- It looks at up to 1,000 jobs, so it finds the rest of a larger batch only as the first members finish.
 -- As a function, it is planned only if the calling statement has such a job to check.
@@ -11,16 +11,21 @@ BEGIN
             UNION
             SELECT next.id
             FROM awaited
-            CROSS JOIN LATERAL (
-                SELECT wait.awaited_id
+            LEFT JOIN LATERAL (
+                SELECT job.id, job.status, job.claims, job.held_by, @group_gate(job.tenant_id, job.group_key) AS gate
                 FROM jobs_active AS job
-                JOIN pgjobs_steps AS wait ON @is_current_wait(wait, job)
                 WHERE job.id = awaited.id
+                LIMIT 1
+            ) AS job ON true
+            CROSS JOIN LATERAL (
+                -- A job waits for what its workflow is suspended on, for its parent, and for the first job of its group.
+                SELECT wait.awaited_id FROM pgjobs_steps AS wait WHERE @is_current_wait(wait, job)
                 UNION ALL
-                SELECT @parent_of_gate(job.held_by)
-                FROM jobs_active AS job
-                WHERE job.id = awaited.id AND @is_parent_gate(job.held_by)
+                SELECT @parent_of_gate(job.held_by) WHERE @is_parent_gate(job.held_by)
                 UNION ALL
+                (SELECT job_id FROM job_places WHERE gate = job.gate AND @is_unfinished(job_id) ORDER BY place LIMIT 1)
+                UNION ALL
+                -- A batch waits for its members and its outsiders.
                 (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = awaited.id ORDER BY member.id LIMIT 1000)
                 UNION ALL
                 SELECT @outsiders_of(awaited.id)::bigint

@@ -221,7 +221,7 @@ class TestInAGroup:
 class TestAHookThatWaitsForAJob:
     """The successor and a later report are in the group "account"."""
 
-    @pytest.fixture(params=["job", "batch", "duplicate", "dependent", "workflow"])
+    @pytest.fixture(params=["job", "batch", "duplicate", "dependent", "workflow", "other group"])
     def start_deleting(self, request, declare, done):
         """A function that enqueues a deletion in a group, and returns what to wait for."""
 
@@ -238,6 +238,9 @@ class TestAHookThatWaitsForAJob:
             deletion = delete.using(group=group)
             if request.param == "workflow":
                 return "job", child.enqueue(group).id
+            if request.param == "other group":
+                child.using(group="storage").enqueue(group)
+                return "job", noop.using(group="storage").enqueue().id
             if request.param == "dependent":
                 return "job", noop.using(after=deletion.enqueue()).enqueue().id
             if request.param == "job":
