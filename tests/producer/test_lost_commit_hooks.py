@@ -25,6 +25,7 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks
 from tests.celery.transport import tasks as celery_tasks
 from tests.fixtures.workers import PATIENCE, wait_until
+from tests.mail.sending import LOCMEM, QUEUE, use_backend
 from tests.producer.payments import done, drain, pay
 from tests.producer.races import start
 from tests.store import calls
@@ -127,10 +128,12 @@ def test_a_celery_chain_runs(declare, settings):
 
 
 def test_mail_is_sent(settings):
-    settings.PGJOBS = {"EMAIL_BACKEND": "django.core.mail.backends.locmem.EmailBackend"}
+    use_backend(settings, QUEUE)
+    settings.PGJOBS = {"EMAIL_BACKEND": LOCMEM}
 
     with losing_hooks():
-        EmailBackend().send_messages([mail.EmailMessage("Receipt", to=["ann@example.com"])])
+        message = mail.EmailMessage("Receipt", to=["ann@example.com"])
+        EmailBackend(using="real").send_messages([message])
     run_jobs()
 
     assert [message.subject for message in mail.outbox] == ["Receipt"]
