@@ -13,6 +13,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from tests.combinations.run import CURRENT_CODE
 from tests.fixtures.workers import ROOT
 from tests.incidents.site import CREATE_OPERATOR, Deployment
 from tests.releases.catalog import git
@@ -85,7 +86,7 @@ class Stage:
         database = f"template_{len(self._templates)}"
         folder = self._folder / database
         folder.mkdir(exist_ok=True)
-        code = ROOT if package == TODAY else _check_out(package, folder / "code")
+        code = CURRENT_CODE if package == TODAY else _check_out(package, folder / "code")
         environment = {
             "DJANGO_SETTINGS_MODULE": "tests.incidents.shop.settings",
             # Otherwise the working directory, with today's package, would come first.

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import psycopg
-import pytest
 from psycopg import sql
 
 import django_pgjobs
@@ -21,7 +20,7 @@ from tests.fixtures.database import database, url_of
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.plugin_database import STARTUP
-from tools.postgres_binaries import find_binaries
+from tests.programs import require_client
 
 PROJECT = Path(__file__).with_name("project")
 TODAY = Path(django_pgjobs.__file__).parent.parent
@@ -140,10 +139,7 @@ class Site:
 
     def client(self, program, *options, stdin=None):
         """Run pg_dump or psql of the server's version on the database."""
-        path = find_binaries(str(self.connection.info.server_version // 10_000)) / program
-        if not path.exists():
-            reason = f"This build of PostgreSQL has no {program}."
-            pytest.fail(reason) if "CI" in os.environ else pytest.skip(reason)
+        path = require_client(self.connection, program)
         command = [path, "--dbname", url_of(self.connection), *options]
         return subprocess.check_output(command, input=stdin, text=True)
 

@@ -6,8 +6,10 @@ import os
 import subprocess
 import sys
 
+import psycopg
+
 from tests.fixtures.workers import ROOT
-from tools.postgres_binaries import find_binaries
+from tests.programs import require_client
 
 
 def run_steps(url: str, canary: str, *steps: str, **environment: str) -> str:
@@ -43,6 +45,7 @@ def run_steps(url: str, canary: str, *steps: str, **environment: str) -> str:
 
 def dump(address: str) -> str:
     """Return the contents of a database as a backup would have them."""
-    program = find_binaries() / "pg_dump"
+    with psycopg.connect(address) as connection:
+        program = require_client(connection, "pg_dump")
     done = subprocess.run([program, address], capture_output=True, check=True)
     return done.stdout.decode()
