@@ -236,18 +236,19 @@ class TestAHookThatWaitsForAJob:
 
         def start(group):
             deletion = delete.using(group=group)
-            if request.param == "workflow":
-                return "job", child.enqueue(group).id
-            if request.param == "other group":
-                child.using(group="storage").enqueue(group)
-                return "job", noop.using(group="storage").enqueue().id
-            if request.param == "dependent":
-                return "job", noop.using(after=deletion.enqueue()).enqueue().id
-            if request.param == "job":
-                return "job", deletion.enqueue().id
             if request.param == "duplicate":
                 deletion.enqueue()
-            return "batch", enqueue_batch([deletion.prepare()]).id
+            if request.param == "other group":
+                child.using(group="storage").enqueue(group)
+            enqueue = {
+                "job": deletion.enqueue,
+                "batch": lambda: enqueue_batch([deletion.prepare()]),
+                "duplicate": lambda: enqueue_batch([deletion.prepare()]),
+                "dependent": lambda: noop.using(after=deletion.enqueue()).enqueue(),
+                "workflow": lambda: child.enqueue(group),
+                "other group": noop.using(group="storage").enqueue,
+            }[request.param]
+            return "batch" if request.param in {"batch", "duplicate"} else "job", enqueue().id
 
         return start
 
