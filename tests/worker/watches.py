@@ -9,14 +9,18 @@ from time import monotonic
 import pytest
 
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.stopping.trace_hooks import _trace_hooks
 from django_pgjobs.worker.watchdog import running_in_threads
-from tests.fixtures.workers import PATIENCE
+from tests.fixtures.workers import PATIENCE, wait_until
 
 
 @pytest.fixture
 def watch():
     watch = DeadlineWatch()
+    hooks_before = _trace_hooks.copy()
     yield watch
+    # An alarm that has yet to ring may remove a trace hook, which later tests would inherit.
+    wait_until(lambda: _trace_hooks <= hooks_before, "the trace hooks are removed")
     watch.stop()
 
 
