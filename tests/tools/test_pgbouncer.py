@@ -41,12 +41,12 @@ def test_it_does_not_run_as_root(pooled_url, connection):
         (pid,) = pooled.execute(BACKEND).fetchone()
         (port,) = connection.execute(client, [pid]).fetchone()
 
-        # Of the sockets of this machine, the pooler's end of that connection.
+        # Find the pooler's end of that connection. Other sockets may have the same local port.
+        ends = [f"{port:04X}", f"{connection.info.port:04X}"]
         rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-        users = {int(row[7]) for row in rows if int(row[1].split(":")[1], 16) == port}
+        (user,) = {int(row[7]) for row in rows if [row[1][-4:], row[2][-4:]] == ends}
 
-    assert 0 not in users
-    assert len(users) == 1
+    assert user != 0
 
 
 def test_it_exits_when_its_parent_is_killed(pgbouncer, connection):
