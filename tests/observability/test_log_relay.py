@@ -47,7 +47,7 @@ def pipe(caplog):
     logger.parent.removeHandler(pipe)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_schedules_fire(connection, settings, pipe):
     settings.PGJOBS = {"MAINTENANCE_DDL": False}
     factories.CronScheduleFactory(job_name=noop.name, next_run_at=ago(SECOND))

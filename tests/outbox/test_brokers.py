@@ -61,8 +61,11 @@ def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings)
     assert [groups.index(group) for group in groups] == [0, 1, 0, 3, 4]
 
 
-def only(*names):
+def only(*names, is_exhaustive=False):
     """Run a test with these brokers. All but the first, and RabbitMQ, are further cases."""
+    if is_exhaustive:
+        cases = [pytest.param(name, marks=pytest.mark.exhaustive) for name in names]
+        return pytest.mark.parametrize("broker", cases, indirect=True)
     fast = {names[0]} - {"rabbitmq"}
     cases = [pytest.param(one, marks=() if one in fast else pytest.mark.slow) for one in names]
     return pytest.mark.parametrize("broker", cases, indirect=True)
@@ -105,8 +108,7 @@ def wait_for_delivery(send, address):
     wait_until(lambda: send(event_to(address)) == [None], "an event is accepted")
 
 
-@pytest.mark.exhaustive
-@only("redis", "nats", "rabbitmq")
+@only("redis", "nats", "rabbitmq", is_exhaustive=True)
 def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     send, address = connect(TIMEOUT=1), new_address()
     wait_for_delivery(send, address)
@@ -119,8 +121,7 @@ def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     wait_for_delivery(send, address)
 
 
-@pytest.mark.exhaustive
-@only("redis", "nats")
+@only("redis", "nats", is_exhaustive=True)
 def test_connecting_to_a_frozen_broker_times_out(broker, connect):
     send = connect(TIMEOUT=0.5)
 
@@ -130,8 +131,7 @@ def test_connecting_to_a_frozen_broker_times_out(broker, connect):
     assert isinstance(error, TimeoutError)
 
 
-@pytest.mark.exhaustive
-@only("redis", "nats")
+@only("redis", "nats", is_exhaustive=True)
 def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect):
     with Proxy(broker.server.port) as proxy:
         send, address = connect(**through(proxy, broker)), new_address()
@@ -144,8 +144,7 @@ def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.exhaustive
-@only("nats")
+@only("nats", is_exhaustive=True)
 def test_a_connection_that_went_silent_is_replaced(broker, connect):
     with Proxy(broker.server.port) as proxy:
         send, address = connect(TIMEOUT=1, **through(proxy, broker)), new_address()
@@ -191,8 +190,7 @@ def test_a_refused_batch_does_not_block_its_partition(broker, connect):
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.exhaustive
-@only("kafka")
+@only("kafka", is_exhaustive=True)
 def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
     with KafkaProxy(broker.settings["SERVERS"]) as proxy:
         send, address = connect(SERVERS=proxy.address, TIMEOUT=2), new_address()
@@ -206,8 +204,7 @@ def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
     assert "abandoned" not in [event["data"] for event in broker.receive(address)]
 
 
-@pytest.mark.exhaustive
-@only("rabbitmq")
+@only("rabbitmq", is_exhaustive=True)
 def test_events_reach_queues_and_exchanges_that_have_arguments(broker, connect):
     arguments = [
         {"x-queue-type": "quorum"},
@@ -230,8 +227,7 @@ def test_events_reach_queues_and_exchanges_that_have_arguments(broker, connect):
         assert [json.loads(one(channel).get().body)["data"] for one in [*queues, bound]] == [1] * 5
 
 
-@pytest.mark.exhaustive
-@only("rabbitmq")
+@only("rabbitmq", is_exhaustive=True)
 def test_a_deleted_queue_is_created_again(broker, connect):
     send, address = connect(), new_address()
     assert send(event_to(address)) == [None]
@@ -242,8 +238,7 @@ def test_a_deleted_queue_is_created_again(broker, connect):
     assert [event["data"] for event in broker.receive(address)] == [2]
 
 
-@pytest.mark.exhaustive
-@only("rabbitmq")
+@only("rabbitmq", is_exhaustive=True)
 def test_a_memory_alarm_costs_a_chunk_one_timeout(broker, connect):
     send, address = connect(TIMEOUT=1), new_address()
 
