@@ -23,8 +23,9 @@ from .context import Context
 from .database import database
 from .peers.probe import VARIABLE
 from .processes import CHECKOUT, ask, python, running, wait_until
-from .turns import ratio_of, take_turns, time_sliced
+from .turns import Figure, ratio_of, take_turns, time_sliced
 from .usage import HAS_PROC, cpu_seconds, exact_seconds, is_postgres, main_thread_seconds
+
 
 #: Functions of stopwatch.py.
 _STEPS: Final = ("enqueue", "enqueue_in_atomic", "enqueue_in_bulk", "claim", "complete", "wake_up")
@@ -178,17 +179,32 @@ def _cpu_per_job(side: Side, worker: int, connection: psycopg.Connection[Any]) -
     return {**costs, "total": sum(costs.values())}
 
 
+def _take_turns_in_pairs(
+    context: Context,
+    sides: Sides,
+    stack: ExitStack,
+    start: Callable[[Side, ExitStack], Callable[[], Figure]],
+    *,
+    rounds: int,
+) -> dict[str, list[Figure]]:
+    """Return each side's figures from several pairs of workers, which ``start`` starts.
+
+    Two processes of the same code can differ by 4% for as long as they run.
+    """
+    turns = defaultdict[str, list[Figure]](list)
+    for _ in range(context.pick(8, 1)):
+        with stack:
+            ways = {name: start(side, stack) for name, side in sides.items()}
+            for name, figures in take_turns(ways, rounds).items():
+                turns[name] += figures
+    return turns
+
+
 def _compare_orm_jobs(context: Context, sides: Sides, stack: ExitStack) -> None:
     if not HAS_PROC:
         print("revisions: orm is left out, it needs Linux")
         return
-    turns = defaultdict[str, list[tuple[float, float]]](list)
-    # Two processes of the same code can differ by 4% for as long as they run, so use several.
-    for _ in range(context.pick(8, 1)):
-        with stack:
-            ways = {name: _start_orm_worker(side, stack) for name, side in sides.items()}
-            for name, figures in take_turns(ways, 15).items():
-                turns[name] += figures
+    turns = _take_turns_in_pairs(context, sides, stack, _start_orm_worker, rounds=15)
     rates = {name: [rate for rate, _ in turns[name]] for name in turns}
     costs = {name: [cost for _, cost in turns[name]] for name in turns}
     context.report.add("revisions", _row("orm", rates))
@@ -216,15 +232,19 @@ def _run_orm_jobs(
 
 
 def _compare_schedules(context: Context, sides: Sides, stack: ExitStack) -> None:
-    ways = {}
-    for name, side in sides.items():
-        connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
-        side.time("put_schedule")
-        connection.execute(_COPY_SCHEDULE, [context.pick(10_000, 1_000)])
-        stack.callback(connection.execute, "DELETE FROM cron_schedules")
-        stack.enter_context(side.worker("--maintain"))
-        ways[name] = partial(_rate_of_schedules, connection)
-    context.report.add("revisions", _row("schedules", take_turns(ways, context.pick(9, 5))))
+    start = partial(_start_scheduler, count=context.pick(10_000, 1_000))
+    turns = _take_turns_in_pairs(context, sides, stack, start, rounds=4)
+    context.report.add("revisions", _row("schedules", turns))
+
+
+def _start_scheduler(side: Side, stack: ExitStack, *, count: int) -> Callable[[], float]:
+    """Run a worker until ``stack`` closes, and return a function that fires ``count`` schedules."""
+    connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
+    side.time("put_schedule")
+    connection.execute(_COPY_SCHEDULE, [count])
+    stack.callback(connection.execute, "DELETE FROM cron_schedules")
+    stack.enter_context(side.worker("--maintain"))
+    return partial(_rate_of_schedules, connection)
 
 
 def _rate_of_schedules(connection: psycopg.Connection[Any]) -> float:
