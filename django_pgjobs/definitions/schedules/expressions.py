@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Final
 
 from ...exceptions import InvalidSchedule
@@ -79,6 +80,8 @@ def invalid(expression: object, problem: object) -> InvalidSchedule:
     return InvalidSchedule(f"The cron expression {expression!r} is invalid: {problem}")
 
 
+# The scheduler reads the expression of each due schedule, and many tenants have the same one.
+@lru_cache(maxsize=1024)
 def _normalize(text: str, prefix: str) -> str:
     """Return the text to store for a shortcut, an interval or a cron line, or raise CronError.
 
