@@ -26,7 +26,6 @@ from .processes import CHECKOUT, ask, python, running, wait_until
 from .turns import Figure, ratio_of, take_turns, time_sliced
 from .usage import HAS_PROC, cpu_seconds, exact_seconds, is_postgres, main_thread_seconds
 
-
 #: Functions of stopwatch.py.
 _STEPS: Final = ("enqueue", "enqueue_in_atomic", "enqueue_in_bulk", "claim", "complete", "wake_up")
 
@@ -121,9 +120,7 @@ def run(context: Context) -> None:
                 _CASES.get(case, partial(_compare_step, case))(context, sides, workers)
     if "revisions" in context.report.results:
         title = f"revisions: jobs/s of the working tree and of {context.revision}"
-        context.report.print_table(
-            "revisions", f"{title} (goal: ratio ≥ 0.97, or 0.8 for schedules)", _COLUMNS
-        )
+        context.report.print_table("revisions", f"{title} (goal: ratio ≥ 0.97)", _COLUMNS)
     if "revisions_cpu" in context.report.results:
         context.report.print_table(
             "revisions_cpu", "revisions: CPU per job, in microseconds", _COLUMNS
@@ -238,7 +235,7 @@ def _compare_schedules(context: Context, sides: Sides, stack: ExitStack) -> None
 
 
 def _start_scheduler(side: Side, stack: ExitStack, *, count: int) -> Callable[[], float]:
-    """Run a worker until ``stack`` closes, and return a function that fires ``count`` schedules."""
+    """Run a worker until ``stack`` closes, and return a function that fires the schedules."""
     connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
     side.time("put_schedule")
     connection.execute(_COPY_SCHEDULE, [count])
