@@ -131,15 +131,19 @@ def _compare_step(step: str, context: Context, sides: Sides, stack: ExitStack) -
     if step == "wake_up":
         for side in sides.values():
             stack.enter_context(side.worker())
-    _compare(context, step, {name: partial(side.time, step) for name, side in sides.items()})
+    ways = {name: partial(side.time, step) for name, side in sides.items()}
+    context.report.add("revisions", _row(step, take_turns(ways, context.pick(80, 15))))
 
 
 def _compare_workers(context: Context, sides: Sides, stack: ExitStack) -> None:
-    ways = {
-        name: stack.enter_context(time_sliced(stack.enter_context(side.worker()), side.url))
-        for name, side in sides.items()
-    }
-    _compare(context, "worker", ways)
+    turns = _take_turns_in_pairs(context, sides, stack, _start_suspended_worker, rounds=40)
+    context.report.add("revisions", _row("worker", turns))
+
+
+def _start_suspended_worker(side: Side, stack: ExitStack) -> Callable[[], float]:
+    """Keep a worker until ``stack`` closes, and return a function that lets it run for a turn."""
+    worker = stack.enter_context(side.worker())
+    return stack.enter_context(time_sliced(worker, side.url))
 
 
 def _compare_cpu(context: Context, sides: Sides, stack: ExitStack) -> None:
@@ -259,10 +263,6 @@ _CASES: Final[Mapping[str, Callable[[Context, Sides, ExitStack], None]]] = {
     "schedules": _compare_schedules,
 }
 CASES: Final = (*_STEPS, *_CASES)
-
-
-def _compare(context: Context, what: str, ways: Mapping[str, Callable[[], float]]) -> None:
-    context.report.add("revisions", _row(what, take_turns(ways, context.pick(80, 15))))
 
 
 def _row(what: str, figures: Mapping[str, Sequence[float]]) -> dict[str, Any]:
