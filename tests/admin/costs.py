@@ -51,7 +51,7 @@ RECENT, ALL = 11, 99
 BUDGETS = {
     "overview": Budget(150_000, 2 * RECENT + 13),
     "queue": Budget(25_000, RECENT),
-    # The count of each tab examines up to 12,000 rows.
+    # Seven tabs count unfinished jobs, and each count examines up to 12,000 rows.
     "jobs": Budget(100_000, ALL + RECENT),
     # No index has only these workflows, so their lists are searches.
     "jobs waiting": Budget(300_000, ALL + RECENT),
@@ -77,8 +77,9 @@ BUDGETS = {
     "confirm": Budget(110_000, ALL),
     # It also looks for the dependents that would be cancelled.
     "confirm cancel": Budget(220_000),
-    # It also reads the sample jobs' attempts, to find the release in which they died.
-    "confirm redrive": Budget(110_000, ALL + RECENT),
+    # It also reads the sample jobs' attempts, to find the release in which they died. Around
+    # midnight UTC, the first or last partition is so small that several statements scan it.
+    "confirm redrive": Budget(110_000, ALL + RECENT, scanned=80_000),
     # The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
     "confirm cancel by name": Budget(1_000_100, scanned=1_000_000),
     "progress": Budget(10),
