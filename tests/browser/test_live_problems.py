@@ -7,6 +7,7 @@ import pytest
 from django_pgjobs.operations import pause_job
 from tests import factories
 from tests.night import ADMIN
+from tests.tiers import sample
 
 expect = pytest.importorskip("playwright.sync_api").expect
 
@@ -20,7 +21,7 @@ def refresh_with_a_new_problem(page):
     expect(page.locator("#queues")).to_contain_text("payroll")
 
 
-@pytest.mark.parametrize("label", ["Other remedies", "More pauses and caps"])
+@pytest.mark.parametrize("label", sample(["Other remedies", "More pauses and caps"]))
 def test_a_new_problem_appears_beside_an_unfolded_part(visitor, label):
     factories.dead_job(fingerprint="f1")
     for name in "abcd":

@@ -55,7 +55,6 @@ def hold_a_costly_job(day, hold):
     assert not day.provider.done["geocode warehouse"]
 
 
-@pytest.mark.slow
 @play()
 def test_a_costly_job_is_paused(day):
     hold_a_costly_job(day, "operations.pause_job(geocode_warehouse.name)")

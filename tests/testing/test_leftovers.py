@@ -17,6 +17,7 @@ from django_pgjobs.definitions.attempts.timeouts import uninterruptible
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.testing import run_jobs
 from tests.fixtures.workers import PATIENCE, state_of, wait_until
+from tests.tiers import sample
 
 pytestmark = [
     pytest.mark.django_db,
@@ -84,7 +85,7 @@ def start_executor():
     return executor
 
 
-@pytest.mark.parametrize("function", [start, drop_program, start_process, start_executor])
+@pytest.mark.parametrize("function", sample([start, drop_program, start_process, start_executor]))
 def test_only_the_attempts_own_program_is_killed_and_logged(time_out, function, caplog):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
         time_out(function)

@@ -13,6 +13,7 @@ from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.observability.errors import error_groups
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import agree, url
+from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
 
@@ -47,7 +48,7 @@ def failing(client):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tries", [5, None])
+@pytest.mark.parametrize("tries", sample([5, None]))
 def test_a_hundred_failures_are_a_problem_that_its_button_ends(operator, pay, errors, tries):
     for _ in range(100):
         pay.enqueue(tries=tries)

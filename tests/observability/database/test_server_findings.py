@@ -13,6 +13,7 @@ from django_pgjobs.observability.database import server_checks
 from django_pgjobs.store.maintenance.database_state import ServerState, inspect_server
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.producer.database_errors import fill
+from tests.tiers import sample
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import find_binaries, give_to_server, run_as_server
 
@@ -88,7 +89,7 @@ def reporting_standby(primary, slot):
             yield standby
 
 
-@pytest.mark.parametrize(("slot", "cause"), [("", "standby"), ("reports", "'reports'")])
+@pytest.mark.parametrize(("slot", "cause"), sample([("", "standby"), ("reports", "'reports'")]))
 def test_a_report_on_a_standby(server, slot, cause):
     with reporting_standby(server, slot) as standby:
         finding = wait_for_holder(server, cause)
@@ -98,6 +99,7 @@ def test_a_report_on_a_standby(server, slot, cause):
         wait_until(lambda: not findings(server, "vacuum"), "vacuum is free")
 
 
+@pytest.mark.exhaustive
 def test_the_slot_of_a_standby_that_is_gone(server):
     with reporting_standby(server, "reports"):
         wait_for_holder(server, "'reports'")
@@ -160,6 +162,7 @@ def test_transaction_id_wraparound_is_near(server):
         assert dict(connection.execute(finding.steps[0].sql).fetchall())["postgres"] < 100
 
 
+@pytest.mark.exhaustive
 def test_the_lag_of_a_standby_that_has_stopped_replaying(server):
     def lags():
         execute(server, "COMMENT ON TABLE jobs_active IS 'changed'")

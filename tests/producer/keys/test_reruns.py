@@ -279,7 +279,7 @@ class TestTimes:
 class TestCommitHooks:
     @pytest.mark.slow
     @all_kinds
-    @pytest.mark.parametrize(("delay", "stride"), [(None, 1), (5, 0)])
+    @pytest.mark.parametrize(("delay", "stride"), sample([(None, 1), (5, 0)]))
     def test_a_helper_enqueues_every_next_run(self, unique, delay, stride):
         runs = count(1)
 
