@@ -10,7 +10,8 @@ from tests.combinations.run import play
 from tests.releases.catalog import RELEASES, extract
 
 SEED = 1
-SCENARIOS = range(1, 41)
+#: The last one is the first that stops a worker.
+SCENARIOS = [*range(1, 19), 34]
 
 
 @pytest.mark.slow

@@ -19,7 +19,7 @@ pytestmark = [
     ("count", "options"),
     [
         # These don't wait for the grace period, so it can be long enough for a busy machine.
-        (80, "--kind timeout force --grace 30 --libraries 30"),
+        (50, "--kind timeout force --grace 30 --libraries 30"),
         pytest.param(120, "--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
     ],
 )

@@ -119,7 +119,7 @@ def test_work_is_noticed_within_a_tick(ticks, case):
     assert is_noticed(ticks, case)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @each_case
 def test_work_is_noticed_after_an_outage(ticks, case):
     ticks.keep({case[0]})

@@ -14,7 +14,7 @@ SEED = 1
 @pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_a_few_games_agree_with_the_model():
-    report = run_driver(seed=SEED, games=[17, 18])
+    report = run_driver(seed=SEED, games=list(range(9, 19)))
 
     assert [describe(case) for case in report["cases"]] == []
     assert "attempt succeed" in report["events"]
@@ -23,7 +23,7 @@ def test_a_few_games_agree_with_the_model():
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_package_agrees_with_the_model():
-    report = run_driver(seed=SEED, games=[*range(1, 17), 66, 67, *range(81, 85)])
+    report = run_driver(seed=SEED, games=[*range(1, 9), 66, 67, *range(81, 85)])
 
     for case in shortened(report["cases"][:1]):
         pytest.fail(describe(case), pytrace=False)

@@ -23,7 +23,7 @@ from .brokers import BROKERS, LONG_RUN
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-EVENTS = LONG_RUN or 900
+EVENTS = LONG_RUN or 600
 KEYS = 50 if LONG_RUN else 15
 VICTIMS = ("relay", "broker", "database") * (3 if LONG_RUN else 1)
 

@@ -35,8 +35,7 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("form", sample(["json", "xml"]))
+@pytest.mark.parametrize("form", ["json", "xml"])
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
     # In the copy, migrate gives the declared schedules other ids.
