@@ -19,7 +19,8 @@ pytestmark = [
     ("count", "options"),
     [
         # These don't wait for the grace period, so it can be long enough for a busy machine.
-        (50, "--kind timeout force --grace 30 --libraries 30"),
+        # Each kind needs a whole wave of 40 to reach every pool.
+        (80, "--kind timeout force --grace 30 --libraries 30"),
         pytest.param(120, "--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
     ],
 )

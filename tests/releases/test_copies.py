@@ -35,7 +35,8 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
-@pytest.mark.parametrize("form", ["json", "xml"])
+@pytest.mark.slow
+@pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
     # In the copy, migrate gives the declared schedules other ids.
