@@ -53,7 +53,7 @@ class PgJobsSettings:
     #: Alias of the database that holds the job tables.
     database: str = "default"
     #: Whether ``PgJobsRouter`` sends a running job's reads to the database that takes the writes.
-    read_from_primary: bool = False
+    read_from_primary: bool = True
     #: Additional databases with the job tables, by alias, and which jobs each one gets.
     shards: Mapping[str, Mapping[str, Any]] | None = None
     #: Dotted path of a function that returns the alias of a tenant's shard.
@@ -67,42 +67,42 @@ class PgJobsSettings:
     #: Queue for jobs that do not declare one.
     default_queue: str = "default"
     #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
-    default_max_attempts: int = 3
+    default_max_attempts: int = 25
     #: Timeout for jobs that declare neither ``timeout`` nor ``progress_timeout``. None means no
     #: limit. A job opts out with ``timeout=False``.
-    default_timeout: timedelta | None = None
+    default_timeout: timedelta | None = timedelta(hours=1)
     #: Whether ``DEFAULT_TIMEOUT`` counts from a job's latest progress instead of from its start.
-    progress_extends_timeout: bool = False
+    progress_extends_timeout: bool = True
     #: Whether a job that has failed may be retried after its ``expires`` time.
-    retry_after_expiry: bool = True
+    retry_after_expiry: bool = False
     #: Whether ``sys.exit(0)`` completes a job, as does a return without having seen a
     #: cancellation, and whether reading a result that wasn't stored raises instead of giving None.
-    exact_outcomes: bool = False
+    exact_outcomes: bool = True
     #: Whether a failed chunk is split to find its bad job, a circuit breaker also opens after slow
     #: failures and probes a long outage less often, and email has a breaker.
-    isolate_failures: bool = False
+    isolate_failures: bool = True
     #: Whether a workflow is dead if a replay returns without reaching an unfinished step, and a
     #: step with ``max_attempts=1`` runs at most once.
-    strict_steps: bool = False
+    strict_steps: bool = True
     #: Whether the runs of a schedule without ``overlap`` wait for each other, a scheduled time
     #: gives a failing run an extra try, and ``put_schedule()`` must name the current tenant.
-    strict_schedules: bool = False
+    strict_schedules: bool = True
     #: Whether ``replace=True`` also stops the old job's steps, cancels its children, keeps its
     #: dependencies, and applies an explicit ``at``, ``delay`` or ``expires``.
-    full_replace: bool = False
+    full_replace: bool = True
     #: Whether a running unique job can enqueue its next run, with a delay or other arguments.
-    unique_next_run: bool = False
+    unique_next_run: bool = True
     #: Whether choices and entered arguments arrive as their annotated types, an object that would
     #: arrive changed is refused, and a job whose argument stays invalid ends up dead.
-    exact_types: bool = False
+    exact_types: bool = True
     #: Whether ``pgjobs_enqueue()`` takes the options that a call omits from the job's declaration.
-    sql_declared_options: bool = False
+    sql_declared_options: bool = True
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
     default_quota_weight: int = 10
     #: Maximum delay before the first retry. It doubles with each further failure.
     backoff_base: timedelta = timedelta(seconds=2)
     #: Maximum delay before any retry.
-    backoff_cap: timedelta = timedelta(minutes=10)
+    backoff_cap: timedelta = timedelta(hours=1)
     #: Whether to enforce the quotas set in the admin. This adds a query to each enqueue.
     quotas: bool = False
     #: Maximum size of a job's encoded arguments, and of its result.
@@ -120,44 +120,44 @@ class PgJobsSettings:
     #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
     encrypt: bool = False
     #: Whether a job with encrypted arguments also encrypts its result, output, cursor and log.
-    encrypt_results: bool = False
+    encrypt_results: bool = True
     #: Whether a job gets the tags of the job that enqueues it, so that an erasure finds both.
-    inherit_tags: bool = False
+    inherit_tags: bool = True
     #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
-    require_selection: bool = False
+    require_selection: bool = True
     #: Whether a filter refuses an explicit None for its tenant or batch, instead of warning and
     #: selecting them all.
-    refuse_none_filters: bool = False
+    refuse_none_filters: bool = True
     #: Whether a query that filters ``payload`` by an encrypted argument raises ``OperationError``,
     #: instead of warning and leaving those jobs out.
-    refuse_encrypted_filters: bool = False
+    refuse_encrypted_filters: bool = True
     #: Whether ``pgjobs_erase`` stops at any line in a list of addresses or ids that is neither, if
     #: that line alone selects jobs and has not been confirmed.
-    strict_erasure_lists: bool = False
+    strict_erasure_lists: bool = True
     #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
-    require_grants: bool = False
+    require_grants: bool = True
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
     #: ``"refuse"`` or ``"allow"``.
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
     #: Whether a saturated worker makes room for job names other than those that fill its slots.
-    fair_names: bool = False
+    fair_names: bool = True
     #: Whether jobs without a tenant keep a share among any number of tenants, and queue weights
     #: divide slots instead of jobs.
-    protect_shares: bool = False
+    protect_shares: bool = True
     #: Whether ``--until-empty`` waits for a rate limit that has room within a minute.
-    wait_for_rate_limits: bool = False
+    wait_for_rate_limits: bool = True
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs, and
     #: gives scheduled commands as many processes of their own, but at least four.
     process_concurrency: int | None = None
     #: Whether each run of a scheduled management command gets a fresh child process.
-    isolate_commands: bool = False
+    isolate_commands: bool = True
     #: Whether a container's CPU limit, rounded up, caps the default number of processes.
-    follow_cpu_limit: bool = False
+    follow_cpu_limit: bool = True
     #: Whether default pool sizes shrink to fit the container's memory limit, or the machine's
     #: memory: one thread for each 160 MB, up to the usual ten.
-    follow_memory_limit: bool = False
+    follow_memory_limit: bool = True
     #: Replace a child process after this many jobs. None means no limit.
     process_max_jobs: int | None = None
     #: Replace a child process when it uses this much memory. None means no limit.
@@ -172,9 +172,9 @@ class PgJobsSettings:
     meta_processors: tuple[str, ...] = ()
     #: Whether a job runs in the language that was active when it was enqueued. ``"jobs"`` is
     #: like True, but leaves out Celery tasks.
-    keep_language: bool | str = False
+    keep_language: bool | str = "jobs"
     #: Which attempts store their handler's log output: ``"failed"``, ``"all"`` or ``"none"``.
-    keep_logs: str = "failed"
+    keep_logs: str = "all"
     #: How an attempt's OpenTelemetry span refers to the enqueue span: as its ``"parent"`` or with
     #: a ``"link"``. None disables tracing.
     tracing: str | None = None
@@ -190,7 +190,7 @@ class PgJobsSettings:
     #: How long handlers keep running while their worker can't reach the database: at most five
     #: minutes. A job in a group or under a declared concurrency limit stops with its lease, as all
     #: do with None.
-    outage_tolerance: timedelta | None = None
+    outage_tolerance: timedelta | None = timedelta(minutes=5)
     #: Maximum time between two polls of an idle worker. New jobs wake it much sooner.
     poll_interval: timedelta = timedelta(seconds=1)
     #: Whether producers wake idle workers with NOTIFY. If False, workers only poll and leave no
@@ -213,7 +213,7 @@ class PgJobsSettings:
     #: A connection is dropped if the server does not respond for 1.5 times as long.
     statement_timeout: timedelta = timedelta(seconds=30)
     #: How long a graceful shutdown waits for running jobs.
-    shutdown_timeout: timedelta = timedelta(seconds=30)
+    shutdown_timeout: timedelta = timedelta(seconds=15)
     #: How long a handler may overrun its timeout before it is halted or its process is killed.
     #: In a process, it also applies after a cancellation.
     timeout_grace: timedelta = timedelta(seconds=10)
@@ -236,16 +236,16 @@ class PgJobsSettings:
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
     #: The default ``MAX_EVENT_AGE`` of webhook targets. None means no limit.
-    webhook_max_event_age: timedelta | None = None
+    webhook_max_event_age: timedelta | None = timedelta(days=3)
     #: Whether each webhook URL has a circuit breaker, so that it can't stop others on its host.
-    webhook_breaker_per_url: bool = False
+    webhook_breaker_per_url: bool = True
     #: Dotted path of the Celery app whose tasks run as jobs, if it isn't found automatically. With
     #: ``CELERY_QUEUES``, it is instead the app whose broker gets their jobs.
     celery_app: str | None = None
     #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()
     #: Whether ``pgjobs_worker`` without ``--queues`` also serves the queues of Celery tasks.
-    serve_celery_queues: bool = True
+    serve_celery_queues: bool = False
     #: Names of limits that are slow on purpose. Jobs that wait for one of them longer than their
     #: queue's target are not reported as a problem, unless the limit is 0 or held by a hung job.
     slow_limits: tuple[str, ...] = ()
@@ -256,9 +256,9 @@ class PgJobsSettings:
     expected_waits: tuple[str, ...] = ()
     #: Whether jobs that are late because of a deliberate hold fail the health check: a pause or
     #: cap for one tenant or key, or a pause with an end time.
-    holds_fail_health: bool = True
+    holds_fail_health: bool = False
     #: Whether ``call_command("pgjobs_health")`` raises ``SystemExit(0)`` instead of returning.
-    health_always_exits: bool = True
+    health_always_exits: bool = False
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
     #: run an old one. Use the same value in all processes: an error is muted for one release.
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,
@@ -273,7 +273,7 @@ class PgJobsSettings:
     current_tenant: str | None = None
     #: Whether a job that specifies no tenant gets that of the job that enqueues it, and a batch's
     #: callback that of the batch's jobs.
-    inherit_tenant: bool = False
+    inherit_tenant: bool = True
     #: How many days ahead history partitions are created.
     partitions_ahead: int = 7
     #: Whether the maintenance process creates and drops partitions and rebuilds indexes. None
@@ -307,11 +307,11 @@ class PgJobsSettings:
         "*signing*",
     )
     #: Whether a call that sends more than ten messages, as ``send_mass_mail()`` may, is bulk mail.
-    detect_bulk_email: bool = False
+    detect_bulk_email: bool = True
     #: Addresses that get an email when a problem begins and when it ends.
     alert_emails: tuple[str, ...] = ()
     #: Whether alerts go to ``ADMINS`` if there is no other channel, unless ``DEBUG`` is on.
-    alert_admins: bool = False
+    alert_admins: bool = True
     #: URL of a Slack-compatible webhook that gets the same alerts.
     alert_webhook_url: str | None = dataclasses.field(default=None, repr=False)
     #: URL that is requested while maintenance runs, for an outside monitor: once a minute with
