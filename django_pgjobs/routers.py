@@ -19,14 +19,14 @@ class PgJobsRouter:
     """Routes the django-pgjobs models to ``PGJOBS["DATABASE"]``.
 
     Put it first in ``DATABASE_ROUTERS``, before any router that sends reads to a replica. It
-    leaves the models of other apps to the next router, except that with ``READ_FROM_PRIMARY`` a
-    running job reads them from the database that they are written to.
+    leaves the models of other apps to the next router, except that a running job reads them from
+    the database that they are written to.
     """
 
     def db_for_read(self, model: type[Model], **hints: Any) -> str | None:
         """Read from the primary, because a replica may be stale."""
         alias = self.db_for_write(model, **hints)
-        if alias is None and (job := running_job()) and get_settings().read_from_primary:
+        if alias is None and (job := running_job()):
             # The router of a read-only model may raise an exception to refuse writes.
             with suppress(Exception):
                 return _find_primary(model, hints, job.id)

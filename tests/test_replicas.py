@@ -1,4 +1,4 @@
-"""With READ_FROM_PRIMARY, a handler sees the data that was committed with its job."""
+"""A handler sees the data that was committed with its job."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from django.contrib.auth.models import Group
 from django.db import connections, router
 
 from django_pgjobs import ChunkedJob
-from django_pgjobs.checks import check_replicas
 from django_pgjobs.testing import run_jobs
 from tests.routers import OURS, ReadsFromReplica
 
@@ -23,7 +22,6 @@ def replica(connection, settings, monkeypatch, django_db_blocker):
     lagging = {**connections["default"].settings_dict, "OPTIONS": options}
     monkeypatch.setitem(connections.settings, "replica", lagging)
     settings.DATABASE_ROUTERS = [OURS, ReadsFromReplica()]
-    settings.PGJOBS = {"READ_FROM_PRIMARY": True}
     Group.objects.create(name="new")
     # Django blocks aliases that a test has not requested, and none can request this one.
     with django_db_blocker.unblock():
@@ -79,7 +77,7 @@ def test_a_failure_hook_reads_from_the_primary(declare):
 
 
 def test_a_celery_task_reads_from_the_primary(settings):
-    settings.PGJOBS |= {"CELERY_APP": f"{__name__}.app"}
+    settings.PGJOBS = {"CELERY_APP": f"{__name__}.app"}
     result = count_in_celery.delay()
 
     run_jobs()
@@ -103,15 +101,6 @@ def test_a_handler_can_ask_for_the_replica(declare):
     report.enqueue()
 
     assert results() == [0]
-
-
-def test_without_the_setting_a_handler_reads_from_the_replica(declare, settings):
-    settings.PGJOBS = {"READ_FROM_PRIMARY": False}
-    declare(count).enqueue()
-
-    assert results() == [0]
-    settings.DATABASE_ROUTERS = [ReadsFromReplica()]
-    assert check_replicas() == []
 
 
 class WritesElsewhere(ReadsFromReplica):
@@ -152,21 +141,6 @@ def test_a_model_is_read_where_it_is_written_if_anywhere(
         patch.setattr(Group._meta, "managed", is_managed)
 
         assert results() == [alias]
-
-
-@pytest.mark.parametrize(
-    ("routers", "ids"),
-    [
-        ([], []),
-        ([object(), OURS, ReadsFromReplica()], []),
-        ([ReadsFromReplica()], ["pgjobs.W019"]),
-        ([ReadsFromReplica(), OURS], ["pgjobs.W019"]),
-    ],
-)
-def test_a_check_warns_if_another_router_decides_first(settings, routers, ids):
-    settings.DATABASE_ROUTERS = routers
-
-    assert [message.id for message in check_replicas()] == ids
 
 
 class ReadsGroupsElsewhere:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
 from functools import partial
@@ -32,7 +31,6 @@ from ..definitions.schedules.mistakes import find_mistakes
 from ..definitions.tenancy.model import find_name_source
 from ..producer.guards.mistakes import is_test_run
 from ..producer.guards.wrappers import is_wrapped
-from ..routers import PgJobsRouter
 from ..shards import on_shard
 from . import commands, decimals, job_settings, libraries, mail  # noqa: F401
 
@@ -76,21 +74,6 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     if any(problem.is_serious() for problem in problems):
         return problems
     return problems + [problem for alias in get_shards() for problem in _check_routers(alias)]
-
-
-@register()
-def check_replicas(**kwargs: Any) -> list[CheckMessage]:
-    """Warn if another router decides where a handler reads, despite READ_FROM_PRIMARY."""
-    first_router = next(
-        (candidate for candidate in router.routers if hasattr(candidate, "db_for_read")), None
-    )
-    if not first_router or isinstance(first_router, PgJobsRouter):
-        return []
-    with suppress(ImproperlyConfigured):
-        if get_settings().read_from_primary:
-            message = f"PGJOBS['READ_FROM_PRIMARY'] can't overrule {type(first_router).__name__}."
-            return [Warning(message, hint=_ROUTER_HINT, id="pgjobs.W019")]
-    return []
 
 
 @register()
