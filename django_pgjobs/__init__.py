@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from .adapters import moved_modules as _moved_modules
 from .definitions.attempts.chunks import ChunkedJob
 from .definitions.attempts.context import JobContext, keep_partial_work
 from .definitions.attempts.log_filter import JobLogFilter
@@ -74,5 +73,3 @@ __all__ = [
 ]
 
 __version__ = "0.14.4"
-
-_moved_modules.install()

@@ -57,7 +57,7 @@ def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job
     name = options.get("name") or f"manage.{words[0]}"
     options["name"] = name
     options.setdefault("max_attempts", 1)
-    has_own_limit = "concurrency" in options or "at_a_time" in options
+    has_own_limit = "concurrency" in options
     is_limit_implied = options.get("overlap") != "allow" and not has_own_limit
     if is_limit_implied:
         # The overlap policy knows nothing of manual runs, or of the job's other schedules.

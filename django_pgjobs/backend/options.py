@@ -37,8 +37,6 @@ def resolve_options(task: Task[..., Any], options: Mapping[str, Any]) -> dict[st
 def _merge(options: Mapping[str, Any], task_options: Mapping[str, Any]) -> dict[str, Any]:
     merged = {name: value for name, value in options.items() if name != _TASKS}
     merged |= {name: value for name, value in task_options.items() if value is not None}
-    # JobDefinition has another name for this option.
-    merged["at_a_time"] = merged.pop("concurrency", None)
     return merged
 
 

@@ -111,7 +111,7 @@ class JobDefinition:
     breaker: Breaker | None = None
     retry_budget: RetryBudget | None = None
     limits: Sequence[Limit] = ()
-    at_a_time: int | None = None
+    concurrency: int | None = None
     group_by: str | Sequence[str] = ()
     unique_by: str | Sequence[str] | None = None
     unique_for: timedelta | None = None
@@ -172,7 +172,7 @@ class JobDefinition:
         object.__setattr__(self, "breaker", normalize_breaker(self.breaker))
         object.__setattr__(self, "retry_budget", normalize_budget(self.retry_budget))
         object.__setattr__(
-            self, "limits", normalize_limits(self.limits, self.at_a_time, self.name)
+            self, "limits", normalize_limits(self.limits, self.concurrency, self.name)
         )
         object.__setattr__(self, "group_by", normalize_names(self.group_by))
         object.__setattr__(self, "encrypt", encrypt_option(self.encrypt))
@@ -229,11 +229,6 @@ class JobDefinition:
     def needs_fresh_process(self) -> bool:
         """Whether this is a scheduled command that gets a child process for each run."""
         return self.is_command and self.pool != THREADS and get_settings().isolate_commands
-
-    @property
-    def runs_at_most_once(self) -> bool:
-        """Whether this is a Celery task that is acknowledged early. Kept for compatibility."""
-        return self.is_foreign and self.max_attempts == 1
 
     @property
     def takes_context(self) -> bool:

@@ -112,7 +112,6 @@ def job(
     retry_budget: RetryBudget | float | None = None,
     limits: Limit | Iterable[Limit] = (),
     concurrency: int | None = None,
-    at_a_time: int | None = None,
     tenant_by: str | None = None,
     group_by: str | Iterable[str] = (),
     unique_by: str | Iterable[str] | None = None,
@@ -169,8 +168,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         retry_budget: a RetryBudget, or the allowed ratio of retries to successes. Retries beyond
             it are delayed.
         limits: rate limits and concurrency limits that it shares with other jobs.
-        concurrency: how many of these jobs may run at once, across all workers. ``at_a_time`` is
-            an alias.
+        concurrency: how many of these jobs may run at once, across all workers.
         tenant_by: the name of the argument that holds the job's tenant: an id, a UUID or a string.
             ``using(tenant=…)`` overrides it.
         group_by: one or more argument names. Jobs with equal values run one at a time, in the
@@ -291,10 +289,6 @@ def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, 
     _check_names(options)
     schedule_options = {name: options[name] for name in options if name in SCHEDULE_OPTIONS}
     options = {name: options[name] for name in options if name not in SCHEDULE_OPTIONS}
-    if (concurrency := options.pop("concurrency", None)) is not None:
-        if options.get("at_a_time") not in (None, concurrency):
-            raise InvalidHandler("at_a_time is an alias of concurrency. Pass only one of them.")
-        options["at_a_time"] = concurrency
     if options.get("name") is None:
         options["name"] = _default_name(function)
     if isinstance(options.get("on_failure"), Job):
@@ -307,10 +301,10 @@ def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, 
 
 
 def _check_names(options: Iterable[str]) -> None:
-    valid_options = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
+    valid_options = (*_OPTIONS, *sorted(SCHEDULE_OPTIONS))
     for option in options:
         if option not in valid_options:
-            hint = suggest_option(option, [name for name in valid_options if name != "at_a_time"])
+            hint = suggest_option(option, valid_options)
             raise InvalidHandler(f"@job has no option {option!r}. {hint}")
 
 

@@ -52,28 +52,12 @@ register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 #: The key under which a template's render context keeps the overview.
 _OVERVIEW: Final = "pgjobs_overview"
 
-_FORMER_BLOCK_LABEL: Final = "Open…"
-
 
 @register.simple_tag(takes_context=True)
 def pgjobs_tenant_names(context: template.Context, rows: Any, attribute: str) -> dict[int, str]:
     """Return the names or keys of the tenants of all rows, for the ``tenant_label`` filter."""
     tenants = map(attrgetter(attribute), rows or ())
     return read_tenant_labels(tenants, shows_payloads=may_see_payloads(context["request"]))
-
-
-@register.simple_tag
-def pgjobs_block_label() -> str:
-    """Return the label of the button that opens a breaker.
-
-    An earlier release labeled it "Open…". If the current language has no translation of the new
-    label, a site's translation of the earlier one is used.
-    """
-    label = _("Block jobs…")
-    former_label = _(_FORMER_BLOCK_LABEL)
-    if label == "Block jobs…" and former_label != _FORMER_BLOCK_LABEL:
-        return former_label
-    return label
 
 
 @register.filter

@@ -89,7 +89,7 @@ class LimitSummary:
     @property
     def is_paused(self) -> bool:
         """Whether it lets no job start."""
-        return 0 in {self.row.at_a_time, self.row.per_period}
+        return 0 in {self.row.concurrency, self.row.per_period}
 
     @property
     def gate(self) -> str:
@@ -314,7 +314,7 @@ def _summarize_limit(row: LimitRow, key_label: str) -> LimitSummary:
     period = duration(row.period)
     # The concurrency limit and the rate limit, each as its usage, its maximum and its text.
     bounds = [
-        (row.inside, row.at_a_time, _("%(used)d of %(most)d running")),
+        (row.inside, row.concurrency, _("%(used)d of %(most)d running")),
         (row.used, row.per_period, _("%(used)d of %(most)d in %(period)s")),
     ]
     # For each bound that the limit has: the fraction in use, and its text.

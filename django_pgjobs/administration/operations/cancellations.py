@@ -42,7 +42,7 @@ from ..access.tenants import tenant_scope
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from .reasons import as_reason, format_attribution
-from .results import IterableResult, Result
+from .results import Result
 from .selection import (
     LOCK_TIMEOUT,
     find_batches,
@@ -63,7 +63,7 @@ _LAST_SWEEP_AFTER: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
-class Cancellation(Result, IterableResult):
+class Cancellation(Result):
     """The result of cancelling jobs, as lists of job ids.
 
     Attributes:

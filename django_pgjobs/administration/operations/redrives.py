@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, fields
-from typing import Any, Final, NamedTuple, Self, overload
+from dataclasses import dataclass
+from typing import Final, NamedTuple, Self
 
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
@@ -45,7 +45,7 @@ from ..all_shards import on_shards_of_jobs
 from ..filters import UnsuccessfulFilter, require_selection
 from .batches import resume_batches
 from .reasons import check_reason
-from .results import IterableResult, Result
+from .results import Result
 from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, validate_job_ids
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
@@ -57,8 +57,8 @@ MAX_DEPENDENTS: Final = 10_000
 _LOCK_TIMEOUT: Final = "250ms"
 
 
-@dataclass(frozen=True, slots=True, init=False)
-class Redrive(Result, IterableResult):
+@dataclass(frozen=True, slots=True)
+class Redrive(Result):
     """The result of redriving jobs, as lists of job ids.
 
     Attributes:
@@ -75,34 +75,6 @@ class Redrive(Result, IterableResult):
     dependents: list[JobId]
     conflicting: list[JobId]
     skipped: list[JobId]
-
-    @overload
-    def __init__(
-        self,
-        redriven: list[JobId],
-        dependents: list[JobId],
-        conflicting: list[JobId],
-        skipped: list[JobId],
-    ) -> None: ...
-
-    @overload
-    def __init__(
-        self, redriven: list[JobId], conflicting: list[JobId], skipped: list[JobId]
-    ) -> None: ...
-
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        # Accept the two signatures above. ``dependents`` is optional but isn't the last positional
-        # argument, so a default won't work.
-        names = [field.name for field in fields(self)]
-        if len(args) + len(kwargs) < len(names):
-            names.remove("dependents")
-        arguments = [*zip(names, args, strict=False), *kwargs.items()]
-        has_each_name_once = sorted(name for name, _ids in arguments) == sorted(names)
-        if len(args) > len(names) or not has_each_name_once:
-            raise TypeError(f"Redrive() takes the arguments {', '.join(names)}.")
-        object.__setattr__(self, "dependents", [])
-        for name, ids in arguments:
-            object.__setattr__(self, name, ids)
 
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
@@ -272,57 +244,22 @@ def _redrive_dependents(ids: list[JobId]) -> _Dependents:
     return _Dependents([], conflicting, sorted(unrestored_ids))
 
 
-@overload
 def redrive_matching(
-    actor: Actor,
-    wanted: UnsuccessfulFilter,
-    *,
-    rate: float | None = None,
-    reason: str = "",
-    batch_size: None = None,
-) -> Redrive: ...
-
-
-@overload
-def redrive_matching(
-    actor: Actor,
-    wanted: UnsuccessfulFilter,
-    *,
-    rate: float | None = None,
-    reason: str = "",
-    batch_size: int,
-) -> Iterator[Redrive]: ...
-
-
-def redrive_matching(
-    actor: Actor,
-    wanted: UnsuccessfulFilter,
-    *,
-    rate: float | None = None,
-    reason: str = "",
-    batch_size: int | None = None,
-) -> Redrive | Iterator[Redrive]:
+    actor: Actor, wanted: UnsuccessfulFilter, *, rate: float | None = None, reason: str = ""
+) -> Redrive:
     """Redrive the dead or cancelled jobs that match a filter, each at most once.
 
     Args:
         rate: the maximum number of jobs per second, to protect the services that they call.
-        batch_size: if given, return a lazy iterator instead. Each iteration redrives up to this
-            many jobs (at most 1,000), and nothing is redriven before the first one.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
     """
-    parts = iter_redrives(actor, wanted, rate=rate, reason=reason, batch_size=batch_size)
-    return Redrive.sum(parts) if batch_size is None else parts
+    return Redrive.sum(iter_redrives(actor, wanted, rate=rate, reason=reason))
 
 
 def iter_redrives(
-    actor: Actor,
-    wanted: UnsuccessfulFilter,
-    *,
-    rate: float | None = None,
-    reason: str = "",
-    batch_size: int | None = None,
+    actor: Actor, wanted: UnsuccessfulFilter, *, rate: float | None = None, reason: str = ""
 ) -> Iterator[Redrive]:
     """Like ``redrive_matching``, but lazy: each iteration redrives one batch.
 
@@ -332,13 +269,8 @@ def iter_redrives(
     require(actor, REDRIVE_JOB)
     require_selection(wanted)
     rate = plain(rate)
-    if batch_size:
-        size = batch_size
-    elif rate is None:
-        size = BATCH
-    else:
-        # A batch is one second's worth of jobs.
-        size = max(1, round(rate))
+    # With a rate, a batch is one second's worth of jobs.
+    size = BATCH if rate is None else max(1, round(rate))
     parts = (
         redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
     )

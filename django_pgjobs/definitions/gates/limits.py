@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field, fields
+from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
 from decimal import Decimal, InvalidOperation
 from math import ceil
@@ -45,7 +45,6 @@ class Limit:
         per_tenant: whether each tenant gets its own limit.
         cost: how many permits a job takes: a number, or the name of the argument that holds it.
             A job that costs more than the whole limit takes all of it.
-        at_a_time: alias of ``concurrency``.
 
     Raises:
         InvalidHandler: an option is invalid.
@@ -61,29 +60,12 @@ class Limit:
     by: str | Sequence[str] = ()
     per_tenant: bool = False
     cost: int | str = 1
-    at_a_time: int | None = field(default=None, repr=False)
-    # The concurrency of the Limit that this one was copied from, or None for a new one.
-    # replace(limit, concurrency=5) also passes the old value as the alias at_a_time. Comparing
-    # both with this field tells which of the two the caller has changed.
-    _original: int | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         make_plain(self)
         object.__setattr__(self, "by", normalize_names(self.by))
         if problem := next(_problems(self), None):
             raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")
-        # Take whichever of concurrency and its alias the caller has changed, and store it in all.
-        value = self.at_a_time if self.concurrency == self._original else self.concurrency
-        for name in ("concurrency", "at_a_time", "_original"):
-            object.__setattr__(self, name, value)
-
-    def _restore(self, state: list[Any]) -> None:
-        """Unpickle a limit. This is installed as ``__setstate__`` below the class."""
-        # A pickle may lack the last two fields, which both repeat concurrency.
-        concurrency = state[1]
-        padded = [*state, concurrency, concurrency]
-        for attribute, value in zip(fields(self), padded, strict=False):
-            object.__setattr__(self, attribute.name, value)
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -114,19 +96,15 @@ class Limit:
             return 1
 
 
-# Before Python 3.11.4, @dataclass overwrites a __setstate__ in the class body.
-Limit.__setstate__ = Limit._restore  # type: ignore[attr-defined]  # noqa: SLF001
-
-
-def normalize_limits(limits: Any, at_a_time: Any, job_name: str) -> Any:
-    """Return a job's limits as a tuple. ``at_a_time`` adds a limit named after the job."""
+def normalize_limits(limits: Any, concurrency: Any, job_name: str) -> Any:
+    """Return a job's limits as a tuple. ``concurrency`` adds a limit named after the job."""
     if isinstance(limits, Iterable):
         limits = tuple(limits)
     elif isinstance(limits, Limit):
         limits = (limits,)
-    if at_a_time is None or not isinstance(limits, tuple):
+    if concurrency is None or not isinstance(limits, tuple):
         return limits
-    return (*limits, Limit(job_name, concurrency=at_a_time))
+    return (*limits, Limit(job_name, concurrency=concurrency))
 
 
 def limit_problems(limits: object) -> list[str]:
@@ -150,22 +128,14 @@ def _problems(limit: Limit) -> Iterator[str]:
 
 
 def _capacity_problems(limit: Limit) -> Iterator[str]:
-    for option in ("concurrency", "at_a_time", *_PERIODS):
+    for option in ("concurrency", *_PERIODS):
         number = getattr(limit, option)
         if number is not None and not _is_count(number):
             yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {number!r}."
-    # The values that the caller has passed for concurrency and its alias. See Limit._original.
-    changed = {limit.concurrency, limit.at_a_time} - {limit._original}
-    if len(changed) > 1:
-        yield (
-            f"concurrency={limit.concurrency} conflicts with its alias "
-            f"at_a_time={limit.at_a_time}. Pass only concurrency."
-        )
     rates = [option for option in _PERIODS if getattr(limit, option) is not None]
     if len(rates) > 1:
         yield f"set only one rate, not {' and '.join(rates)}. Use a separate Limit for each."
-    concurrency = next(iter(changed), limit._original)
-    if not rates and concurrency is None:
+    if not rates and limit.concurrency is None:
         yield f"set concurrency, a rate ({', '.join(_PERIODS)}), or both."
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
-from typing import Any, Final
+from typing import Any
 
 from django.core.management.base import CommandError
 
@@ -18,9 +18,6 @@ from ...store.monitoring.explain import psql_scripts
 from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand
-
-#: The current name of each statement that had another name in an earlier release.
-_RENAMED: Final = {"list_fronts": "list_next_jobs"}
 
 
 class Command(ShardCommand):
@@ -64,7 +61,6 @@ class Command(ShardCommand):
             )
 
     def _print(self, name: str) -> None:
-        name = _RENAMED.get(name, name)
         statements = psql_scripts()
         if name not in statements:
             raise CommandError(f"There is no statement {name!r}. {suggest(name, statements)}")

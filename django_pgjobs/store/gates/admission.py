@@ -45,10 +45,10 @@ _REFUND_LOCK_TIMEOUT: Final = "2s"
 
 @dataclass(frozen=True, slots=True)
 class DeclaredLimit:
-    """A limit as declared in code, with its concurrency as ``at_a_time``. See ``Limit``."""
+    """A limit as declared in code. See ``Limit``."""
 
     name: str
-    at_a_time: int | None
+    concurrency: int | None
     per_period: int | None
     period: timedelta | None
 
@@ -92,7 +92,7 @@ def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> lis
     rows = sorted(limits, key=lambda limit: limit.name)
     params = {
         "names": [row.name for row in rows],
-        "at_a_time": [row.at_a_time for row in rows],
+        "at_a_time": [row.concurrency for row in rows],
         "per_period": [row.per_period for row in rows],
         "periods": [row.period for row in rows],
     }

@@ -154,7 +154,7 @@ class LimitRow:
 
     Attributes:
         key: empty if the limit has no key.
-        inside: how many of its ``at_a_time`` permits running jobs hold; None if concurrency is
+        inside: how many of its ``concurrency`` permits running jobs hold; None if that is
             unlimited.
         used: how many of its ``per_period`` starts are used up; None if the rate is unlimited.
         opens_in: the time until an earlier start stops counting against the rate, or None.
@@ -166,7 +166,7 @@ class LimitRow:
     name: str
     key: str
     inside: int | None
-    at_a_time: int | None
+    concurrency: int | None
     used: int | None
     per_period: int | None
     period: timedelta

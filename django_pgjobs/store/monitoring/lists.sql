@@ -207,7 +207,7 @@ gates AS (
 SELECT limits.name,
     coalesce(substr(@gate_subject(gates.gate), length(limits.name) + 2), '') AS key,
     rule.concurrency - room.seats AS inside,
-    rule.concurrency AS at_a_time,
+    rule.concurrency,
     rule.per_period - room.uses AS used,
     rule.per_period AS per_period,
     limits.period,
