@@ -350,6 +350,17 @@ class EnvironmentMark(InternalModel):
         db_table = "pgjobs_environment"
 
 
+# The database that the jobs run in. In a copy, the row still describes the original.
+class Origin(InternalModel):
+    id = models.SmallIntegerField(primary_key=True)
+    cluster_id = models.TextField()
+    database_name = models.TextField()
+    storage_id = models.TextField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_origin"
+
+
 class MaintenanceLeader(InternalModel):
     name = models.TextField(primary_key=True)
     leader_id = models.TextField()

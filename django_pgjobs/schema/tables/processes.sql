@@ -82,7 +82,7 @@ CREATE INDEX pgjobs_id_ranges_ids ON pgjobs_id_ranges USING gist (numrange(first
 
 -- The environment that the jobs belong to, such as production.
 --
--- Written by `migrate` from `PGJOBS["ENVIRONMENT"]`, and by operators. Without a row, any worker may run the jobs.
+-- Written by `migrate` from `PGJOBS["ENVIRONMENT"]`, and by operators. Without a row, `pgjobs_origin` decides.
 CREATE TABLE pgjobs_environment (
     id    smallint NOT NULL DEFAULT 1,
     name  text     NOT NULL,
@@ -94,3 +94,21 @@ CREATE TABLE pgjobs_environment (
 
 -- Every worker reads it, even with the grants of an older release.
 GRANT SELECT ON pgjobs_environment TO PUBLIC;
+
+-- The database that the jobs run in. In a copy, the row still describes the original.
+--
+-- Written by workers and maintenance when they connect, by `migrate` once a job has run, and by operators.
+CREATE TABLE pgjobs_origin (
+    id             smallint NOT NULL DEFAULT 1,
+    -- The server's system identifier, or its address if the server doesn't reveal that.
+    cluster_id     text     NOT NULL,
+    database_name  text     NOT NULL,
+    -- The OIDs of the database and this table, and the transaction that wrote the row. A dump keeps none of them.
+    storage_id     text     NOT NULL,
+
+    CONSTRAINT pgjobs_origin_pkey PRIMARY KEY (id),
+    CONSTRAINT pgjobs_origin_id CHECK (id = 1)
+);
+
+-- Every worker reads it, even with the grants of an older release.
+GRANT SELECT ON pgjobs_origin TO PUBLIC;

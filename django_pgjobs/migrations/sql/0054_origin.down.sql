@@ -1,0 +1,3 @@
+-- Reverses 0054_origin.
+
+DROP TABLE pgjobs_origin;
