@@ -190,8 +190,7 @@ def _markdown(text: str) -> str:
 def _settings(keys: list[str]) -> Iterator[str]:
     """Tabulate settings, each with the ``#:`` comment above its field."""
     module = _package()["conf.values"]
-    rows = ["| Key | Recommended | Without `DEFAULTS` | Description |", "|---|---|---|---|"]
-    recommended = _recommended()
+    rows = ["| Key | Default | Description |", "|---|---|---|"]
     for key in keys:
         field = module["PgJobsSettings"][key.lower()]
         default = re.sub(
@@ -200,9 +199,7 @@ def _settings(keys: list[str]) -> Iterator[str]:
         if default in module.attributes:
             default = str(module[default].value).replace("_Default", "timedelta")
         default = default.replace("'", '"')
-        better = recommended.get(key.lower())
-        values = f"`{better}` | `{default}`" if better else f"`{default}` | Same"
-        rows.append(f"| `{key}` | {values} | {_comment_above(field)} |")
+        rows.append(f"| `{key}` | `{default}` | {_comment_above(field)} |")
     yield "\n".join(rows)
 
 
@@ -211,21 +208,6 @@ def _comment_above(attribute: Any) -> str:
     above = reversed(attribute.module.lines[: attribute.lineno - 1])
     comment = [line.strip()[3:] for line in takewhile(lambda line: "#:" in line, above)]
     return _markdown(" ".join(reversed(comment)))
-
-
-def _recommended() -> dict[str, str]:
-    """Return the source of each value of the newest ``DEFAULTS``, by field name."""
-    constants = _package()["conf.defaults"].attributes
-    changes = constants["_CHANGES"].value
-    found = {}
-    for version, name in zip(changes.keys, map(str, changes.values), strict=True):
-        if name not in constants:
-            continue
-        found["defaults"] = str(version)
-        values = constants[name].value
-        for key, value in zip(values.keys, values.values, strict=True):
-            found[str(key).strip("'")] = str(value)
-    return {key: value.replace("'", '"') for key, value in found.items()}
 
 
 def _signals(_: list[str]) -> Iterator[str]:

@@ -32,7 +32,7 @@ def test_a_job_gets_the_time_zone_of_its_request(db, declare, settings, monkeypa
     module = ModuleType("shop.time_zones")
     exec(recipe, vars(module))  # noqa: S102
     monkeypatch.setitem(sys.modules, module.__name__, module)
-    names = {"PGJOBS": {}}
+    names = {}
     exec(configuration, names)  # noqa: S102
     settings.PGJOBS = names["PGJOBS"]
     with timezone.override("Asia/Tokyo"):

@@ -76,7 +76,7 @@ def test_rest_framework_reads_the_events_of_the_guides_target(
     monkeypatch.setenv("WEBHOOK_SECRET", "whsec_" + b64encode(bytes(32)).decode())
     blocks = blocks_of(DOCS / "guide/outbox.md")
     (example,) = (block.code for block in blocks if "FOR_CUSTOMERS" in block.code)
-    names = {"PGJOBS": {}, "os": os}
+    names = {"os": os}
     exec(example, names)  # noqa: S102
     target = names["PGJOBS"]["OUTBOX"]["customers"] | {"ALLOW_PRIVATE": True}
     if not is_type_set:

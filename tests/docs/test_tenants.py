@@ -20,7 +20,6 @@ TENANT_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "shop"]
 INSTALLED_APPS = [*SHARED_APPS, "shop"]
 TENANT_MODEL = "customers.Customer"
 TENANT_DOMAIN_MODEL = "customers.Domain"
-PGJOBS = {}
 """
 
 CUSTOMERS = """

@@ -76,14 +76,13 @@ def python_nodes(text):
 
 def unknown_settings(text):
     named = set(re.findall(r"""PGJOBS\[["'](\w+)""", text))
-    for table in re.findall(r"^\| Key \| (?:Set it to|Recommended) .*\n((?:\|.*\n)+)", text, re.M):
+    for table in re.findall(r"^\| Key \| (?:Set it to|Default) .*\n((?:\|.*\n)+)", text, re.M):
         for row in table.splitlines():
             named.update(re.findall(r"`(\w+)`", row.split("|")[1]))
     for node in python_nodes(text):
         match node:
             case (
                 ast.Assign(targets=[ast.Name("PGJOBS")], value=ast.Dict(keys))
-                | ast.AugAssign(target=ast.Name("PGJOBS"), value=ast.Dict(keys))
                 | ast.keyword(arg="PGJOBS", value=ast.Dict(keys))
             ):
                 named.update(key.value for key in keys if isinstance(key, ast.Constant))
@@ -126,9 +125,7 @@ def unknown_names(text):
 
 
 @pytest.mark.parametrize(
-    "page",
-    [*PAGES, ROOT / "README.md", ROOT / "CHANGELOG.md"],
-    ids=lambda page: str(page.relative_to(ROOT)),
+    "page", [*PAGES, ROOT / "README.md"], ids=lambda page: str(page.relative_to(ROOT))
 )
 def test_a_page_names_only_what_exists(page):
     # The tasks of django.tasks have a using() of their own.
@@ -137,12 +134,22 @@ def test_a_page_names_only_what_exists(page):
     assert unknown_names(page.read_text(encoding="utf-8")) - allowed == set()
 
 
+def test_the_changelog_names_only_what_exists_or_is_listed_as_removed():
+    text = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    sections = re.findall(r"^### Removed .*?(?=^#)", text, re.M | re.S)
+    first_cells = re.findall(r"^\|([^|]*)", "".join(sections), re.M)
+    removed = set(re.findall(r"`(\w+)", "".join(first_cells)))
+
+    assert unknown_names(text) - removed == set()
+    assert removed & SETTINGS == set()
+
+
 @pytest.mark.parametrize(
     ("template", "right", "wrong"),
     [
         ("| Key | Set it to |\n|---|---|\n| `%s` | Get alerts |\n", "ALERT_EMAILS", "ALERTS"),
         ('Set `PGJOBS["%s"]`.', "CONCURRENCY", "THREADS"),
-        ('```python\nPGJOBS |= {"%s": 4}\n```', "CONCURRENCY", "THREADS"),
+        ('```python\nPGJOBS = {"%s": 4}\n```', "CONCURRENCY", "THREADS"),
         ("Lower `%s`.", "SHUTDOWN_TIMEOUT", "SHUTDOWN_PATIENCE"),
         ("Declare `@job(%s=…)`.", "max_attempts", "retries"),
         ("```python\nsend.using(%s=5).enqueue()\n```", "delay", "countdown"),

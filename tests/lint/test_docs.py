@@ -21,7 +21,6 @@ from django.dispatch import Signal
 import django_pgjobs
 from django_pgjobs import signals
 from django_pgjobs.conf import PgJobsSettings
-from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.exceptions import PgJobsError
 from django_pgjobs.producer.options import EnqueueOptions, EnqueueValues
 from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
@@ -32,6 +31,7 @@ from tools.reference import render
 PACKAGE = Path(django_pgjobs.__file__).parent
 PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts)
 README = DOCS.parent / "README.md"
+CHANGELOG = DOCS.parent / "CHANGELOG.md"
 FOR_CONTRIBUTORS = [DOCS.parent / "CONTRIBUTING.md", DOCS.parent / "tests/README.md"]
 
 
@@ -72,21 +72,15 @@ def subclasses(cls):
 def test_each_setting_is_described_with_its_default(field):
     row = rows(reference("settings"))[field.name.upper()]
 
-    names = {"timedelta": timedelta}
-    recommended = getattr(PgJobsSettings.from_mapping({"DEFAULTS": NEWEST}), field.name)
-
-    assert eval(row[1], names) == recommended  # noqa: S307 - our own page
-    assert eval(row[1] if row[2] == "Same" else row[2], names) == field.default  # noqa: S307
-    assert row[3]
+    assert eval(row[1], {"timedelta": timedelta}) == field.default  # noqa: S307 - our own page
+    assert row[2]
 
 
 @pytest.mark.parametrize("page", [*PAGES, README], ids=name_of)
-def test_no_example_drops_the_recommended_settings(page):
-    """An example adds to PGJOBS with ``|=``, unless it has DEFAULTS or the earlier keys itself."""
-    text = page.read_text(encoding="utf-8")
-    first_keys = re.findall(r"\bPGJOBS ?= ?\{\s*([^,}]*)", text)
+def test_no_example_needs_a_setting_that_its_page_has_not_assigned(page):
+    before_assignment, _, _ = page.read_text(encoding="utf-8").partition("\nPGJOBS = {")
 
-    assert set(first_keys) <= {f'"DEFAULTS": "{NEWEST}"', "**settings.PGJOBS"}
+    assert re.findall(r"PGJOBS(?:\[.\w+.\])? \|=|PGJOBS\[.\w+.\] = ", before_assignment) == []
 
 
 def check_option(row, default):
@@ -253,13 +247,12 @@ def test_the_docs_and_the_example_import_only_public_names():
 def test_the_docs_name_no_internal_module():
     layers = "administration|definitions|observability|producer|store"
     internal = re.compile(rf"django_pgjobs\.(?:{layers})\b[\w.]*")
-    # That page lists the old import paths.
-    pages = [page for page in [*PAGES, README] if page.name != "stability.md"]
+    pages = [*PAGES, README]
 
     assert [name for page in pages for name in internal.findall(page.read_text("utf-8"))] == []
 
 
-@pytest.mark.parametrize("page", [*PAGES, README, *FOR_CONTRIBUTORS], ids=name_of)
+@pytest.mark.parametrize("page", [*PAGES, README, CHANGELOG, *FOR_CONTRIBUTORS], ids=name_of)
 def test_the_files_that_a_page_refers_to_exist(page):
     text = page.read_text(encoding="utf-8")
     targets = re.findall(r"\]\((?!https?:)([^)#\s]+)[^)]*\)", text)

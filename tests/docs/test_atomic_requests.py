@@ -1,4 +1,4 @@
-"""Each way into the manual selects the newest defaults, and says what a rollback discards."""
+"""What the rollback of a request discards, as the manual says."""
 
 from __future__ import annotations
 
@@ -8,18 +8,8 @@ from django.urls import path
 from rest_framework.decorators import api_view
 from rest_framework.exceptions import AuthenticationFailed
 
-from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
-
-from .blocks import DOCS, blocks_of
-
-WAYS_IN = [
-    "guide/django-tasks.md",
-    "start/migrating-from-celery.md",
-    "start/migrating-from-other-queues.md",
-    "start/tutorial.md",
-]
 
 
 def refuse_login(request):
@@ -31,13 +21,6 @@ urlpatterns = [
     path("atomic/", api_view(["POST"])(refuse_login)),
     path("non-atomic/", transaction.non_atomic_requests(api_view(["POST"])(refuse_login))),
 ]
-
-
-@pytest.mark.parametrize("page", WAYS_IN)
-def test_the_page_selects_the_newest_defaults(page):
-    line = f'PGJOBS = {{"DEFAULTS": "{NEWEST}"}}'
-
-    assert any(line in block.code for block in blocks_of(DOCS / page))
 
 
 @pytest.mark.urls(__name__)
