@@ -1,48 +1,30 @@
-"""The values of ``PGJOBS`` that all tests and their processes start from.
-
-They are the recommended ones, unless ``PGJOBS_SETTINGS=original`` asks for none.
-"""
+"""The values of ``PGJOBS`` that all tests and their processes start from."""
 
 from __future__ import annotations
 
-import os
-from dataclasses import asdict, fields
-
-from tools.recommended import RECOMMENDED
-
-VARIABLE = "PGJOBS_SETTINGS"
-
-#: The environment for an older revision, which refuses the settings that it lacks.
-ORIGINAL = {VARIABLE: "original"}
+from dataclasses import fields
 
 
 def base_settings():
     # Pool sizes must not depend on the machine that runs the tests.
-    recommended = {**RECOMMENDED, "FOLLOW_MEMORY_LIMIT": False}
-    choices = {"recommended": recommended, "original": {}}
-    return dict(choices[os.environ.get(VARIABLE, "recommended")])
+    return {"FOLLOW_MEMORY_LIMIT": False}
 
 
 def known_settings():
-    """Return the base settings, or for an older revision the best ones that it knows."""
-    # Here, because a much older revision lacks these modules and never calls this.
-    from django_pgjobs.conf.defaults import NEWEST
-    from django_pgjobs.conf.values import PgJobsSettings
+    """Return the base settings for a search, which may run the package of an older revision.
+
+    Such a revision refuses the settings that it lacks. If it has versioned defaults, it gets the
+    newest, which come closest to the rules of the oracles.
+    """
+    try:
+        from django_pgjobs.conf.values import PgJobsSettings
+    except ModuleNotFoundError:
+        return {}
 
     known = {field.name.upper() for field in fields(PgJobsSettings)}
     settings = {name: value for name, value in base_settings().items() if name in known}
-    if "DEFAULTS" in settings:
+    if "DEFAULTS" in known:
+        from django_pgjobs.conf.defaults import NEWEST
+
         settings["DEFAULTS"] = NEWEST
     return settings
-
-
-def switches():
-    """Return the value of every boolean setting, for the oracles whose rules depend on one."""
-    settings = base_settings()
-    if not settings:
-        return {}
-    # An older revision may lack the module.
-    from django_pgjobs.conf.values import PgJobsSettings
-
-    values = asdict(PgJobsSettings.from_mapping(settings))
-    return {name.upper(): value for name, value in values.items() if isinstance(value, bool)}

@@ -28,7 +28,7 @@ from tests.store.calls import WORKER, claim_jobs, complete
 
 pytestmark = pytest.mark.quick
 
-#: Calls of the package's own Python functions, with the recommended settings.
+#: Calls of the package's own Python functions.
 CALLS = {"enqueue": 74, "bulk": 43, "run": 84}
 
 #: Bytes of WAL, without the commit and without full-page images.

@@ -368,14 +368,10 @@ def test_a_handle_works_from_async_code_and_checks_the_user(paying):
     )
 
 
-@pytest.mark.parametrize("options", [{"concurrency": 3}, {"at_a_time": 3}])
-def test_a_job_declares_its_own_limit_under_either_name(declare, options):
-    assert declare(name="pay", **options)(pay).definition.limits == (Limit("pay", concurrency=3),)
+def test_a_job_declares_its_own_limit(declare):
+    declared = declare(name="pay", concurrency=3)(pay)
 
-
-def test_two_different_values_for_concurrency_are_rejected(declare):
-    with pytest.raises(InvalidHandler, match="at_a_time"):
-        declare(concurrency=3, at_a_time=4)(pay)
+    assert declared.definition.limits == (Limit("pay", concurrency=3),)
 
 
 def bulk_cancel(pace):

@@ -89,7 +89,6 @@ def test_a_huge_output_keeps_its_start_and_its_end(nightly):
     assert (output.text[:5], output.text[-4:], output.is_cut) == ("start", "end\n", False)
 
 
-@pytest.mark.parametrize("is_exact", [False, True])
 @pytest.mark.parametrize(
     ("body", "error"),
     [
@@ -103,18 +102,14 @@ def test_a_huge_output_keeps_its_start_and_its_end(nightly):
     ],
     ids=["exit", "zero", "error zero", "three", "message", "error", "prompt"],
 )
-def test_a_command_ends_as_under_cron(nightly, settings, is_exact, body, error):
-    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact, "DEFAULT_MAX_ATTEMPTS": 25}
-
+def test_a_command_ends_as_under_cron(nightly, body, error):
     job = run(nightly(body))
 
     assert job.status == ("dead" if error else "completed")
     assert error in (job.error or "")
 
 
-def test_an_exit_that_rolls_back_is_no_success(nightly, settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
-
+def test_an_exit_that_rolls_back_is_no_success(nightly):
     assert run(nightly(transaction.atomic(lambda _: sys.exit(0)))).status == "dead"
 
 
@@ -241,16 +236,14 @@ def test_a_django_click_command_runs(nightly, monkeypatch, line, printed, error)
 
 
 @pytest.mark.parametrize(
-    ("is_isolated", "pool", "expected"),
+    ("pool", "expected"),
     [
-        (True, None, ("processes", True)),
-        (True, "threads", ("threads", False)),
-        (False, None, ("threads", False)),
-        (False, "processes", ("processes", False)),
+        (None, ("processes", True)),
+        ("processes", ("processes", True)),
+        ("threads", ("threads", False)),
     ],
 )
-def test_a_fresh_process_is_opt_in(settings, is_isolated, pool, expected):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
+def test_a_command_gets_a_fresh_process_unless_it_asks_for_a_thread(pool, expected):
     declared = schedule_command("check", cron="@daily", pool=pool, name="tests.job")
     options = ProcessOptions(worker_id="w", grace=timedelta(0), max_jobs=None, max_memory=None)
     runner = ProcessRunner(options, registry, DeadlineWatch())
@@ -260,8 +253,7 @@ def test_a_fresh_process_is_opt_in(settings, is_isolated, pool, expected):
     assert (chosen, runner.needs_fresh_process(attempt_of())) == expected
 
 
-def test_the_process_pool_is_occasional_while_only_commands_use_it(settings):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
+def test_the_process_pool_is_occasional_while_only_commands_use_it():
     jobs = Registry()
     jobs.add(schedule_command("check", cron="@daily").definition)
     routing = Routing(jobs, "threads", ["threads", "processes"])
@@ -272,9 +264,7 @@ def test_the_process_pool_is_occasional_while_only_commands_use_it(settings):
     assert routing.command_only_pools() == set()
 
 
-def test_run_jobs_runs_an_isolated_command_in_the_tests_transaction(nightly, settings):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
-
+def test_run_jobs_runs_an_isolated_command_in_the_tests_transaction(nightly):
     job = run(nightly(lambda _: print(os.getpid(), ActiveJob.objects.count())))
 
     assert job.read_output().text == f"{os.getpid()} 1\n"

@@ -10,7 +10,6 @@ import pytest
 from django_pgjobs.conf import get_settings
 from tests.fixtures.selection import is_in_part, parse_part
 from tests.fixtures.timing import seconds_by_folder
-from tests.suite_settings import base_settings
 from tests.tiers import sample, tier_of
 
 
@@ -66,15 +65,8 @@ def test_time_is_added_up_by_top_level_folder():
     assert seconds_by_folder(reports) == {"tests/mail": 3, "tests": 4}
 
 
-def test_assigning_the_setting_keeps_the_recommended_values(settings):
+def test_assigning_the_setting_keeps_the_base_settings(settings):
     settings.PGJOBS = {"CONCURRENCY": 3}
 
-    assert get_settings().defaults == base_settings().get("DEFAULTS")
+    assert get_settings().follow_memory_limit is False
     assert get_settings().concurrency == 3
-
-
-@pytest.mark.usefixtures("original_settings")
-def test_a_test_can_ask_for_the_original_values(settings):
-    settings.PGJOBS = {"CONCURRENCY": 3}
-
-    assert get_settings().defaults is None

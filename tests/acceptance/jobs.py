@@ -81,7 +81,7 @@ def log_apart(context: JobContext) -> None:
     raise ValueError
 
 
-@job(at_a_time=2)
+@job(concurrency=2)
 def quick_pair(context: JobContext) -> None:
     """Do very little, with a concurrency of two."""
     note(context, "start")
@@ -124,10 +124,10 @@ def alone_among(gate: str, places: int) -> Iterator[None]:
         cursor.execute("SELECT pg_advisory_unlock(hashtext(%s), %s)", [gate, place])
 
 
-THREE, TEN = Limit("three", at_a_time=3), Limit("ten", at_a_time=10, by="key", cost="cost")
+THREE, TEN = Limit("three", concurrency=3), Limit("ten", concurrency=10, by="key", cost="cost")
 
 
-@job(max_attempts=20, at_a_time=1)
+@job(max_attempts=20, concurrency=1)
 def one_at_a_time(context: JobContext) -> None:
     """Run with a concurrency of one."""
     note(context, "start")

@@ -203,7 +203,6 @@ def test_only_a_test_that_asks_for_a_worker_gets_one(processes, start):
 
 @pytest.mark.slow
 def test_a_short_job_passes_two_long_ones_by_default(processes, tmp_path):
-    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"FAIR_NAMES": True})
     *running, waiting = [gated.enqueue(gate=str(tmp_path / "gate")) for _ in range(3)]
     processes.start("shell", "-c", DEFAULT_WORKER)
     for job in running:

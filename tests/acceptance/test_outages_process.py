@@ -114,8 +114,7 @@ def test_outcomes_outlast_a_read_only_period_of_more_than_a_lease(
 @pytest.fixture
 def cut_off_worker(processes, alter_role, role, gate):
     """Return a worker that is cut off during the first of two jobs of a group, past its lease."""
-    # Otherwise a handler that was told to stop runs again, even if it hasn't looked.
-    settings = {"JOB_MODULES": [jobs.__name__], "EXACT_OUTCOMES": True}
+    settings = {"JOB_MODULES": [jobs.__name__]}
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings)
     Group.objects.create(name="old")
     in_order = jobs.rename_group.using(group="customer 7")

@@ -1,4 +1,4 @@
-"""EXACT_OUTCOMES in the pools of a real worker."""
+"""The outcomes that the pools of a real worker record."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_every_pool_records_what_happened(processes):
-    settings = {"EXACT_OUTCOMES": True, "JOB_MODULES": [outcome_jobs.__name__]}
+    settings = {"JOB_MODULES": [outcome_jobs.__name__]}
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings)
     processes.worker(durations={"TIMEOUT_GRACE": 60, "LEASE_DURATION": 60})
     expected = {command.enqueue(): ("completed", None) for command in outcome_jobs.COMMANDS}

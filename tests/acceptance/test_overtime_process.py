@@ -12,9 +12,9 @@ from tests.acceptance import overtime_jobs as jobs
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("start_mode")]
 
 
-def run_all(processes, **settings):
+def run_all(processes):
     """Return whether each timeout's message names the setting, by job id."""
-    settings |= {"JOB_MODULES": [jobs.__name__], "PROCESS_CONCURRENCY": 2}
+    settings = {"JOB_MODULES": [jobs.__name__], "PROCESS_CONCURRENCY": 2}
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings)
     durations = {"DEFAULT_TIMEOUT": jobs.TIMEOUT, "TIMEOUT_GRACE": jobs.GRACE}
     processes.worker("--concurrency", "10", durations=durations | {"LEASE_DURATION": 600})
@@ -36,14 +36,7 @@ def test_the_default_timeout_counts_from_the_latest_progress(processes):
     stalled = [one.enqueue(sign="stalled", rows=10_000).id for one in kinds]
     limited = jobs.limited.enqueue(sign="progress").id
 
-    timeouts = run_all(processes, PROGRESS_EXTENDS_TIMEOUT=True)
+    timeouts = run_all(processes)
 
     assert timeouts == dict.fromkeys(stalled, True) | {limited: False}
     assert CompletedJob.objects.filter(status="completed").count() == len(spared)
-
-
-@pytest.mark.exhaustive
-def test_progress_extends_nothing_without_the_setting(processes):
-    job = jobs.in_thread.enqueue(sign="progress")
-
-    assert run_all(processes, PROGRESS_EXTENDS_TIMEOUT=False) == {job.id: True}

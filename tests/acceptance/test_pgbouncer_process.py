@@ -10,7 +10,6 @@ import pytest
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CronSchedule, TenantConfig
 from tests.acceptance.jobs import gated, gated_in_transaction, quick, quick_pair
 from tests.fixtures.database import url_of
@@ -67,8 +66,7 @@ def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_pat
 
     pooled.wait_until_empty()
     # Its handler finishes without looking at the cancellation.
-    is_exact = get_settings().exact_outcomes
-    assert pooled.status_of(held.id) == ("completed" if is_exact else "cancelled")
+    assert pooled.status_of(held.id) == "completed"
     with psycopg.connect(pooled_url, autocommit=True, prepare_threshold=None) as client:
         assert session_state(client) == {}
     assert pooled.value("SELECT idle_queues FROM job_workers") == []

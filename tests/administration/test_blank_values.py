@@ -106,8 +106,7 @@ def rows():
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_a_blank_value_selects_nothing(name, settings):
-    settings.PGJOBS = {"REQUIRE_SELECTION": True, "REFUSE_NONE_FILTERS": True}
+def test_a_blank_value_selects_nothing(name):
     for value in (None, "", "None"):
         guest = collect.using(tenant=1, delay=3600, tags=["None"])
         guest.enqueue(user_id=value, ids=[3, None, ""], by={"a": [3]}, note="Dear  None")

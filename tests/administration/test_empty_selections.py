@@ -24,8 +24,7 @@ ACTIONS = ("cancel", "purge", "reschedule", "move", "redrive")
 
 
 @pytest.fixture(autouse=True)
-def jobs(db, settings, monkeypatch):
-    settings.PGJOBS = {"REQUIRE_SELECTION": True, "REFUSE_NONE_FILTERS": True}
+def jobs(db, monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO())
     for tenant in (1, 2):
         echo.using(tenant=tenant, delay=3600, tags=["vip"]).enqueue(value="Jane Doe")
@@ -96,13 +95,8 @@ def test_an_empty_selection_changes_nothing(calls, admin_client):
         assert rows() == before, call
 
 
-@pytest.mark.parametrize(
-    ("is_required", "body", "left"),
-    [(True, {"tenant": 1, "job": ""}, 1), (True, {"all": 1}, 0), (False, {"tenant": ""}, 0)],
-)
-def test_a_script_can_cancel_some_or_all_jobs(admin_client, settings, is_required, body, left):
-    settings.PGJOBS = {"REQUIRE_SELECTION": is_required}
-
+@pytest.mark.parametrize(("body", "left"), [({"tenant": 1, "job": ""}, 1), ({"all": 1}, 0)])
+def test_a_script_can_cancel_some_or_all_jobs(admin_client, body, left):
     admin_client.post(url("activejob", "cancel"), body)
 
     assert ActiveJob.objects.count() == left

@@ -1,4 +1,4 @@
-"""An explicit None for a tenant or a batch is refused, or warns. Leaving it out does neither."""
+"""An explicit None for a tenant or a batch is refused. Leaving it out isn't."""
 
 from __future__ import annotations
 
@@ -20,57 +20,33 @@ from tests.app.jobs import noop
 KINDS = [UnfinishedFilter, UnsuccessfulFilter]
 
 
-@pytest.fixture
-def refusing(settings):
-    settings.PGJOBS = {"REFUSE_NONE_FILTERS": True}
-
-
-@pytest.fixture
-def warning(settings):
-    settings.PGJOBS = {"REFUSE_NONE_FILTERS": False}
-
-
 @pytest.mark.parametrize("name", ["tenant", "batch"])
 @pytest.mark.parametrize("kind", KINDS)
 class TestAnExplicitNone:
     @pytest.mark.parametrize("others", [{"job": "pay"}, {"all": True}])
-    def test_is_refused(self, refusing, kind, name, others):
+    def test_is_refused(self, kind, name, others):
         with pytest.raises(OperationError, match=f"{name} is None"):
             kind(**others, **{name: None})
 
-    def test_warns_at_the_callers_line_without_the_setting(self, warning, kind, name):
-        with pytest.warns(RuntimeWarning, match=f"{name} is None") as caught:
-            wanted = kind(job="pay", **{name: None})
 
-        assert [one.filename for one in caught] == [__file__]
-        assert wanted == kind(job="pay")
-
-
-def test_a_command_warns_at_the_callers_line_and_selects_every_tenant(db, warning):
+def test_a_command_refuses_none_and_cancels_nothing(db):
     for tenant in (1, 2):
         noop.using(tenant=tenant).enqueue()
 
-    with pytest.warns(RuntimeWarning, match="tenant is None") as caught:
+    with pytest.raises(CommandError, match="tenant is None"):
         call_command("pgjobs_cancel", job=noop, tenant=None)
 
-    assert [one.filename for one in caught] == [__file__]
-    assert not ActiveJob.objects.exists()
+    assert ActiveJob.objects.count() == 2
 
 
 @pytest.mark.parametrize("action", ["pause", "resume", "run"])
-def test_an_action_on_schedules_refuses_none(db, refusing, action):
+def test_an_action_on_schedules_refuses_none(db, action):
     factories.CronScheduleFactory(name="digest", tenant_id=1)
 
     with pytest.raises(CommandError, match="tenant is None"):
         call_command("pgjobs_schedules", "digest", tenant=None, **{action: True})
 
 
-@pytest.fixture(params=["refusing", "warning"])
-def either(request):
-    request.getfixturevalue(request.param)
-
-
-@pytest.mark.usefixtures("either")
 class TestWhatStaysAllowed:
     @pytest.mark.parametrize(
         "wanted",

@@ -141,7 +141,7 @@ def test_a_job_that_needs_a_row_stays_in_postgresql(lane, declare):
 
     declared = {
         "atomic": True,
-        "at_a_time": 1,
+        "concurrency": 1,
         "breaker": "b",
         "debounce": timedelta(microseconds=1),
     }

@@ -19,7 +19,6 @@ from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
 from tests.fixtures.workers import PATIENCE, ROOT, Process
 from tests.own_server import make_synchronous
-from tests.suite_settings import switches
 
 #: How many jobs one operator action or lock storm affects.
 SOME = 5
@@ -234,8 +233,7 @@ class Chaos:
             # Only the transfers are atomic, and so can be undone.
             may_finish = connection.execute(
                 "SELECT id, claims FROM jobs_active "
-                "WHERE %s AND cancel_requested AND job_name !~ 'transfer'",
-                [switches().get("EXACT_OUTCOMES", False)],
+                "WHERE cancel_requested AND job_name !~ 'transfer'"
             ).fetchall()
             claims = dict(may_finish)
             promised = [(job.id, generations[job.id], claims.get(job.id, 0)) for job in cancelled]

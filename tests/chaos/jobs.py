@@ -22,14 +22,14 @@ from django_pgjobs import Cancel, JobContext, Limit, Retry, Snooze, job
 from tests.ledger import VARIABLE, note
 
 #: How many jobs of the kind ``limited`` may run at once, for each key.
-AT_A_TIME = 3
+CONCURRENCY = 3
 
 #: Class of the advisory locks that stand for them.
 LIMITED = 7_201
 
 #: The limits of ``metered``.
-SHARED = Limit("shared", at_a_time=8, cost="cost")
-KEYED = Limit("keyed", at_a_time=2, by="key")
+SHARED = Limit("shared", concurrency=8, cost="cost")
+KEYED = Limit("keyed", concurrency=2, by="key")
 RATE = Limit("rate", per_second=100)
 
 #: The most polls for the next claim while a process is suspended, at four per second.
@@ -264,7 +264,7 @@ def metered(context: JobContext, token: str, failures: int, key: int, cost: int)
     step.definition.function(context, token, failures)
 
 
-@job(max_attempts=100, limits=[Limit("limited", at_a_time=AT_A_TIME, by="key")])
+@job(max_attempts=100, limits=[Limit("limited", concurrency=CONCURRENCY, by="key")])
 def limited(context: JobContext, key: int, milliseconds: int) -> None:
     """Run for the given time, under a concurrency limit."""
     note(context, "start")
@@ -296,12 +296,12 @@ def a_place(context: JobContext, key: int) -> Iterator[None]:
     limit knows nothing of them.
     """
     with transaction.atomic(), connection.cursor() as cursor:
-        for place in range(key * AT_A_TIME, (key + 1) * AT_A_TIME):
+        for place in range(key * CONCURRENCY, (key + 1) * CONCURRENCY):
             cursor.execute("SELECT pg_try_advisory_xact_lock(%s, %s)", [LIMITED, place])
             if cursor.fetchone() == (True,):
                 break
         else:
-            complain(context, f"more than {AT_A_TIME} limited jobs run")
+            complain(context, f"more than {CONCURRENCY} limited jobs run")
         yield
 
 

@@ -220,8 +220,8 @@ class Producer:
             key, cost = self._random.randrange(KEYS), self._random.randint(1, 3)
             arguments |= {"key": key, "cost": cost}
             seats |= {
-                "shared": (cost, jobs.SHARED.at_a_time),
-                f"keyed {key}": (1, jobs.KEYED.at_a_time),
+                "shared": (cost, jobs.SHARED.concurrency),
+                f"keyed {key}": (1, jobs.KEYED.concurrency),
             }
         gates = Gates(
             seats=seats,

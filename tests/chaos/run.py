@@ -20,7 +20,6 @@ from tests.fixtures.workers import ROOT, wait_until
 from tests.ledger import read_ledger
 from tests.reports import observer
 from tests.reports.invariant import find_misreports, keep_ends
-from tests.suite_settings import ORIGINAL
 from tools.machine import command_line
 
 #: Seconds for all jobs to finish after the faults: far more than it takes on an idle machine.
@@ -126,7 +125,6 @@ def run_chaos(
                 made.environment[observer.FOLDER] = str(folder)
                 keep_ends(connection)
         if upgrade_from:
-            made.environment |= ORIGINAL
             previous = _check_out(upgrade_from, folder / "previous")
             for place in made.places:
                 place.code = previous

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from tests.settings import *  # noqa: F403
 from tests.settings import DATABASES
-from tests.suite_settings import base_settings
+from tests.suite_settings import known_settings
 
 # No pages and no tasks: a process starts every second, and that is most of what a run costs.
 INSTALLED_APPS = [
@@ -26,7 +26,7 @@ DATABASES["default"]["OPTIONS"] = {"connect_timeout": 5}
 DATABASES["default"]["CONN_MAX_AGE"] = int(os.environ.get("PGJOBS_CHAOS_CONN_MAX_AGE", "0"))
 
 PGJOBS = {
-    **base_settings(),
+    **known_settings(),
     "LEASE_DURATION": timedelta(seconds=3),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),
     "REAPER_INTERVAL": timedelta(seconds=0.5),

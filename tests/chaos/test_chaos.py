@@ -22,7 +22,6 @@ def test_no_guarantee_is_broken(tmp_path):
     assert verdict.figures["attempts that did not succeed"]["lost"] > 0
 
 
-@pytest.mark.usefixtures("original_settings")
 def test_workers_that_have_lost_their_jobs_are_fenced_off(tmp_path):
     verdict = run_zombies(tmp_path)
 

@@ -50,11 +50,10 @@ def main():
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     folder = Path(tempfile.mkdtemp(prefix="pgjobs-combinations-"))
     copy_package(options, folder / "code")
-    is_copy = not options.revision and options.checkout == CURRENT_CODE
     failed = []
     for seed in options.seed:
         scenarios = options.only or range(1, options.scenarios + 1)
-        play(folder / str(seed), seed, scenarios, folder / "code", is_copy=is_copy)
+        play(folder / str(seed), seed, scenarios, folder / "code")
         if not check(folder / str(seed), options.examples):
             failed.append(seed)
     if failed:

@@ -22,7 +22,6 @@ from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
 from tests.fixtures.workers import PATIENCE, Processes
 from tests.reports.invariant import find_misreports, keep_ends
-from tests.suite_settings import switches
 
 CONCURRENT_SCENARIOS = 6
 
@@ -95,13 +94,7 @@ def main(numbers):
     from tests.combinations.scenario import ScenarioPlayer
 
     seed = os.environ[ledger.SEED]
-    ledger.write(
-        "run",
-        None,
-        seed=seed,
-        settings=switches(),
-        path=str(Path(django_pgjobs.__file__).parent),
-    )
+    ledger.write("run", None, seed=seed, path=str(Path(django_pgjobs.__file__).parent))
     call_command("migrate", verbosity=0)
     connection.cursor().execute("CREATE TABLE effects (tenant bigint, job bigint)")
     keep_ends(connection.connection)

@@ -137,15 +137,15 @@ class Life:
     attempts: list = field(default_factory=list)
     cancels: list = field(default_factory=list)
     next: Life | None = None
-    #: With FULL_REPLACE: the replacements that may have reached it, and whether that is certain.
+    #: The replacements that may have reached it, and whether that is certain.
     updates: dict = field(default_factory=dict)
-    #: With FULL_REPLACE: the conditions that it may have from the jobs that it superseded.
+    #: The conditions that it may have from the jobs that it superseded.
     inherited: set = field(default_factory=set)
     #: The lives with its key that may have been running and cancelled when it was enqueued.
     predecessors: list = field(default_factory=list)
     #: The predecessor that has done its work, and whose outcome it shares without running.
     done_by: int | None = None
-    #: Without RETRY_AFTER_EXPIRY: whether it was cancelled while an expiry would have applied.
+    #: Whether it was cancelled while an expiry would have applied.
     retry_may_expire: bool = False
 
     def setters(self, option, until=None):
@@ -291,7 +291,6 @@ class History:
         self._events = defaultdict(list)
         for line in lines:
             self._events[line["event"]].append(SimpleNamespace(**line))
-        self.settings = next((line.settings for line in self.events("run")), {})
         self.cap = next((line.cap for line in self.events("cap")), None)
         self.backdated = {line.job: line.at for line in reversed(self.events("backdate"))}
         self.calls = [self._enqueue(*pair) for pair in enumerate(self.events("enqueue"))]
@@ -309,9 +308,8 @@ class History:
                 for old in self.lives_with_key(life.creator)
                 if old.job < life.job and old.may_be_stopping(life.creator)
             ]
-        if self.settings.get("FULL_REPLACE"):
-            for life in sorted(self.lives, key=lambda one: one.job):
-                life.inherited = self._inherited(life.creator)
+        for life in sorted(self.lives, key=lambda one: one.job):
+            life.inherited = self._inherited(life.creator)
 
     def events(self, event, **values):
         """Return the lines of an event that have some values."""
@@ -420,12 +418,11 @@ class History:
         # A job that was claimed and never ran may have counted as started, unless it was still
         # waiting when the scenario cancelled it.
         claims = [run.claimed for run in life.runs] + [one.claimed_at for one in life.attempts]
-        if self.settings.get("FULL_REPLACE"):
-            self._add_replacements(life, min(claims, default=-inf if life.runs else life.ended))
+        self._add_replacements(life, min(claims, default=-inf if life.runs else life.ended))
         if not life.has_expiry:
             claims += [one.began for one in life.cancels if not one.was_running]
         life.waiting_until = min(claims, default=-inf)
-        if life.runs and not self.settings.get("RETRY_AFTER_EXPIRY", True):
+        if life.runs:
             life.retry_may_expire = life.status == "cancelled" and self._would_start_over(life)
 
     def _would_start_over(self, life):

@@ -187,11 +187,19 @@ def _handler_of(kind):
     return handle_steps if has_steps else handle
 
 
+def limit_named(name):
+    options = dict(LIMITS[name])
+    # The oldest revisions have another name for the option.
+    if "concurrency" in options and not hasattr(Limit("any", per_second=1), "concurrency"):
+        options["at_a_time"] = options.pop("concurrency")
+    return Limit(name, per_tenant=True, **options)
+
+
 def _declare(kind):
     return job(
         name=kind.name,
         discard_on=PermissionError,
-        limits=[Limit(name, per_tenant=True, **LIMITS[name]) for name in kind.limits],
+        limits=[limit_named(name) for name in kind.limits],
         group_by="account" if kind.is_grouped else (),
         on_failure=hook if kind.has_hook else None,
         atomic=kind.mode == "atomic",

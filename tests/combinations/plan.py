@@ -12,8 +12,8 @@ from random import Random
 
 #: Each tenant has these limits for itself. The values are arguments of ``Limit``.
 LIMITS = {
-    "one": {"at_a_time": 1},
-    "two per account": {"at_a_time": 2, "by": "account"},
+    "one": {"concurrency": 1},
+    "two per account": {"concurrency": 2, "by": "account"},
     "rate": {"per_second": 4},
 }
 

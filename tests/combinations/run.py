@@ -14,7 +14,6 @@ import django_pgjobs
 from tests.combinations import ledger
 from tests.fixtures.workers import ROOT
 from tests.reports import observer
-from tests.suite_settings import ORIGINAL
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION
 
@@ -39,7 +38,7 @@ def own_server():
     return PostgresServer.ephemeral(version=version, settings=settings)
 
 
-def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
+def play(folder, seed, scenarios, code=CURRENT_CODE):
     """Play some scenarios of a seed; return the lines of the ledger.
 
     Args:
@@ -47,7 +46,6 @@ def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
         seed: of the plan.
         scenarios: their numbers, from 1.
         code: the folder that contains ``django_pgjobs``.
-        is_copy: whether that is a copy of the current code, and so knows its settings.
     """
     (folder / "marks").mkdir(parents=True)
     # Only the package goes on the path: another checkout has tests of its own.
@@ -55,7 +53,6 @@ def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
     package.symlink_to(code / "django_pgjobs")
     with own_server() as server:
         environment = os.environ | {
-            **({} if is_copy or code == CURRENT_CODE else ORIGINAL),
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.combinations.settings",
             "PYTHONPATH": os.pathsep.join([str(folder), str(ROOT)]),

@@ -9,7 +9,7 @@ import environ
 
 from tests.combinations.ledger import SEED
 from tests.combinations.plan import draw_kinds
-from tests.suite_settings import base_settings
+from tests.suite_settings import known_settings
 
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
@@ -24,7 +24,7 @@ INSTALLED_APPS = [
 ]
 
 PGJOBS = {
-    **base_settings(),
+    **known_settings(),
     # Handlers that wait for a release occupy their slots.
     "CONCURRENCY": 24,
     "LEASE_DURATION": timedelta(seconds=5),

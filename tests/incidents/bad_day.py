@@ -84,12 +84,9 @@ class BadDay:
     machine makes a play slower, but no effect late.
     """
 
-    def __init__(
-        self, stage: Stage, site: Deployment, provider: Provider, *, is_recommended: bool
-    ) -> None:
+    def __init__(self, stage: Stage, site: Deployment, provider: Provider) -> None:
         self.site = site
         self.provider = provider
-        self.is_recommended = is_recommended
         self._stage = stage
         self._job_by_effect: dict[str, str] = {}
         self._late: list[str] = []

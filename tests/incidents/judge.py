@@ -1,4 +1,4 @@
-"""Turn a bad day into tests: judge it with both kinds of defaults, and compare it with releases.
+"""Turn a bad day into a test: judge it, and compare it with releases.
 
 ``PGJOBS_REVISION`` lists the commits to compare with. ``PGJOBS_JUDGE`` names a commit to judge in
 place of today's package.
@@ -18,8 +18,6 @@ import pytest
 from tests.incidents.bad_day import BadDay, Harm
 from tests.incidents.provider import Api, Provider, Smtp, serving
 from tests.incidents.stage import TODAY, Stage
-from tests.suite_settings import VARIABLE
-from tests.tiers import sample
 from tools.machine import LOOPBACK
 
 #: In seconds. The site must soon notice that the clock has skipped.
@@ -32,27 +30,21 @@ class HarmDone(AssertionError):
     """A play has failed by its own rules. Nothing else counts as an expected failure."""
 
 
-def play(
-    *, fault: str = "", opt_in: bool = False, mail: str = "smtp", **pgjobs: Any
-) -> Callable[[Play], Play]:
+def play(*, fault: str = "", mail: str = "smtp", **pgjobs: Any) -> Callable[[Play], Play]:
     """Make a test of a function whose first parameter is a ``BadDay``.
 
     Args:
         fault: what today's package does wrong, which makes the play a strict expected failure.
             It must still be no worse than on a release.
-        opt_in: only the recommended settings can pass. The original ones are only compared.
         mail: ``"smtp"`` or ``"api"``. A test parameter with this name takes precedence.
         pgjobs: further settings.
     """
 
     def decorate(script: Play) -> Play:
         @wraps(script)
-        def test(request: pytest.FixtureRequest, defaults: str, **arguments: Any) -> None:
+        def test(request: pytest.FixtureRequest, **arguments: Any) -> None:
             judged = os.environ.get("PGJOBS_JUDGE") or TODAY
             revisions = os.environ.get("PGJOBS_REVISION", "").split()
-            must_pass = defaults == "recommended" or not opt_in
-            if not must_pass and not revisions:
-                pytest.skip("With the original settings, this play is only compared.")
 
             def harm_on(package: str) -> Harm:
                 harm = _perform(
@@ -60,7 +52,7 @@ def play(
                     request.getfixturevalue("stage"),
                     request.getfixturevalue("tmp_path"),
                     package=package,
-                    environment={VARIABLE: defaults, "SHOP_MAIL": arguments.get("mail", mail)},
+                    environment={"SHOP_MAIL": arguments.get("mail", mail)},
                     pgjobs=PGJOBS | pgjobs,
                 )
                 request.node.user_properties.append(("harm", f"{package}: {harm}"))
@@ -71,15 +63,15 @@ def play(
             for revision in revisions if harm.exceeds(Harm()) else ():
                 before = harm_on(revision)
                 assert not harm.exceeds(before), f"{harm}, but on {revision}: {before}"
-            if must_pass and fault and judged == TODAY:
+            if fault and judged == TODAY:
                 request.applymarker(pytest.mark.xfail(reason=fault, raises=HarmDone, strict=True))
-            if must_pass and harm.fails:
+            if harm.fails:
                 raise HarmDone(str(harm))
 
         _, *own = inspect.signature(script).parameters.values()
         *ours, _ = inspect.signature(test, follow_wrapped=False).parameters.values()
         test.__signature__ = inspect.Signature([*ours, *own])
-        return pytest.mark.parametrize("defaults", sample(["recommended", "original"]))(test)
+        return test
 
     return decorate
 
@@ -103,6 +95,6 @@ def _perform(
         site.environment |= environment
         site.environment["SHOP_PROVIDER_URL"] = f"http://{LOOPBACK}:{api_port}"
         site.environment["SHOP_SMTP_PORT"] = str(smtp_port)
-        day = BadDay(stage, site, provider, is_recommended=environment[VARIABLE] == "recommended")
+        day = BadDay(stage, site, provider)
         script(day)
         return day.harm()

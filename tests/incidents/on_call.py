@@ -50,10 +50,12 @@ class OnCall:
         """Run the site's own code, which sees its jobs and ``operations``."""
         self.site.run("shell", "--command", _IMPORTS + code)
 
-    def deploy(self, worker: subprocess.Popen[bytes], release: str) -> subprocess.Popen[bytes]:
+    def deploy(
+        self, worker: subprocess.Popen[bytes], release: str, *options: str
+    ) -> subprocess.Popen[bytes]:
         """Replace a worker with one that runs another release."""
         self.site.pgjobs["RELEASE"] = release
-        new = self.site.worker()
+        new = self.site.worker(*options)
         worker.terminate()
         assert worker.wait(PATIENCE) == 0
         return new

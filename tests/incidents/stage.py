@@ -17,7 +17,6 @@ from tests.combinations.run import CURRENT_CODE
 from tests.fixtures.workers import ROOT
 from tests.incidents.site import CREATE_OPERATOR, Deployment
 from tests.releases.catalog import git
-from tests.suite_settings import ORIGINAL
 from tools import postgres
 from tools.machine import LOOPBACK
 from tools.upstream_tests import unpack
@@ -97,7 +96,6 @@ class Stage:
             "SHOP_PROVIDER_URL": f"http://{LOOPBACK}",
             "SHOP_SMTP_PORT": "0",
             "SHOP_MAIL": "smtp",
-            **ORIGINAL,
         }
         self._execute(f"DROP DATABASE IF EXISTS {database}")
         self._execute(f"CREATE DATABASE {database}")

@@ -13,7 +13,7 @@ TIMINGS = {"LEASE_DURATION": 15, "SHUTDOWN_TIMEOUT": 5, "TIMEOUT_GRACE": 3, "REA
 OUTAGE = 40
 
 
-@play(opt_in=True, **TIMINGS)
+@play(**TIMINGS)
 def test_a_long_export_meets_a_failover(day):
     day.expect("export_orders", ["start export", "upload export"])
     day.run("export_orders.enqueue()")
@@ -24,7 +24,7 @@ def test_a_long_export_meets_a_failover(day):
     day.jobs_end()
 
 
-@play(opt_in=True, **TIMINGS)
+@play(**TIMINGS)
 def test_a_once_only_charge_is_answered_after_a_failover(day):
     day.expect("charge_once", ["payment"])
     day.provider.hold("payment")
@@ -37,8 +37,8 @@ def test_a_once_only_charge_is_answered_after_a_failover(day):
     day.has_finished()
 
 
-# A queued email records its delivery in its handler, which only the opt-in lets wait for that.
-@play(opt_in=True, **TIMINGS)
+# A queued email records its delivery in its handler, which has to wait for the database.
+@play(**TIMINGS)
 def test_jobs_finish_beside_a_stuck_call_in_a_failover(day):
     mails = [f"mail reader{number}@example.com" for number in range(3)]
     day.expect("mail", mails)

@@ -54,8 +54,5 @@ def test_mail_is_down_for_a_weekend(day, mail, status):
     assert not day.provider.done
 
     day.provider.recover()
-    # The original settings have no breaker for mail, so it has used up its attempts.
-    if not day.is_recommended:
-        day.follow_advice("mail")
     day.expect("mail", [*newsletter(7), RESET])
     day.resumes(within=timedelta(hours=2))

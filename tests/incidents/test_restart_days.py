@@ -62,9 +62,9 @@ def test_a_restarted_export_outlasts_the_cleanup_hook(day):
     restart_export(day, "/export/attentive/")
 
 
-@play(opt_in=True, JOB_MODULES=[MODULE])
+@play(JOB_MODULES=[MODULE])
 def test_a_restarted_export_is_finished_by_the_old_job(day):
-    """Without ``EXACT_OUTCOMES``, the result is discarded, and the hook deletes the file."""
+    """If the result were discarded, the hook would delete the file."""
     restart_export(day, "/export/oblivious/")
 
 
@@ -86,11 +86,9 @@ def test_a_restarted_order_is_charged_and_shipped_once(day, charge):
     day.provider.recover()
     day.jobs_end()
 
+    # The charge counts, so the operator doesn't have to enqueue the shipment again.
     problem = day.problem("ship_order")
-    if problem and "is still needed" in problem.text and not day.provider.count("ship 1"):
-        # Without EXACT_OUTCOMES, the charge counts as cancelled, so the operator has to step in.
-        assert not day.is_recommended
-        day.run(IMPORTS + "ship_order.enqueue(order_id=1)")
+    assert not (problem and "is still needed" in problem.text) or day.provider.count("ship 1")
     day.follow_advice("ship_order")
     day.jobs_end()
     day.customer_expects("Your order is shipped", on="/order/", job="ship_order")

@@ -47,7 +47,7 @@ def outlast_a_long_backoff(day):
             return
 
 
-@play(opt_in=True)
+@play()
 def test_invoices_resume_within_a_period(day):
     begin_an_outage(day, "overlap='skip'")
     outlast_a_long_backoff(day)

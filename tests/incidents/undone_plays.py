@@ -7,6 +7,7 @@ import re
 import pytest
 
 JOBS = "tests.incidents.undone_jobs"
+QUEUES = "--queues=default,email,celery"
 IMPORTS = f"from celery import chord\nfrom {JOBS} import *\n"
 
 
@@ -14,15 +15,13 @@ IMPORTS = f"from celery import chord\nfrom {JOBS} import *\n"
 def site(site):
     modules = [*site.pgjobs["JOB_MODULES"], JOBS]
     site.pgjobs |= {"JOB_MODULES": modules, "CELERY_APP": f"{JOBS}.app", "RELEASE": "2.0"}
-    # A deploy starts its worker without --queues.
-    site.pgjobs["SERVE_CELERY_QUEUES"] = True
     return site
 
 
 @pytest.fixture
 def worker(site, on_call):
     site.maintenance()
-    return site.worker("--queues", "default,email,celery")
+    return site.worker(QUEUES)
 
 
 def test_jobs_expire_in_a_mistyped_queue(site, on_call, worker):
@@ -45,7 +44,7 @@ def test_jobs_snooze_forever(on_call, worker):
     on_call.shell(IMPORTS + "enqueue_many([poll.prepare() for _ in range(5)])")
 
     on_call.press(on_call.paged("keep snoozing"), "View job")
-    on_call.deploy(worker, "2.1")
+    on_call.deploy(worker, "2.1", QUEUES)
 
     on_call.recovered(completed=5, name="poll")
 
@@ -77,7 +76,7 @@ def test_a_member_of_a_chord_does_not_return(on_call, worker, fault, error):
     on_call.shell(IMPORTS + f"chord([member.s({fault!r}), member.s()], body.s(), app=app).delay()")
 
     problem = on_call.paged(f"dead: {error}")
-    on_call.deploy(worker, "2.1")
+    on_call.deploy(worker, "2.1", QUEUES)
     on_call.press(problem, "Retry…", reason="Fixed in 2.1")
 
     on_call.recovered(completed=1, name="body")

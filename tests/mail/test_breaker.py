@@ -1,4 +1,4 @@
-"""With ISOLATE_FAILURES, a mail server's outage opens a breaker, but throttling doesn't."""
+"""A mail server's outage opens a breaker, but throttling doesn't."""
 
 from __future__ import annotations
 
@@ -10,15 +10,10 @@ import requests
 from anymail.backends.test import EmailBackend as FakeApi
 from anymail.exceptions import AnymailAPIError, AnymailRequestsAPIError
 
-from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.mail.outages import is_throttled_or_refused
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail.sending import ANN, BOB, recipients, send
-from tests.suite_settings import base_settings
-
-#: The job gets its breaker when it is imported, before a test can change the settings.
-ISOLATES = PgJobsSettings.from_mapping(base_settings()).isolate_failures
 
 
 def send_slowly(count):
@@ -34,10 +29,10 @@ def is_next_mail_blocked():
     return ActiveJob.objects.latest("id").status == "blocked"
 
 
-def test_mail_waits_out_an_outage_only_with_the_setting(server):
+def test_mail_waits_out_an_outage(server):
     with server.outage():
         send_slowly(5)
-        assert is_next_mail_blocked() == ISOLATES
+        assert is_next_mail_blocked()
 
     advance("10 min")
     run_jobs()
@@ -122,5 +117,5 @@ def test_only_an_outage_of_an_api_holds_up_other_mail(configure, monkeypatch, st
 
     send_slowly(5)
 
-    assert is_next_mail_blocked() == (is_outage and ISOLATES)
+    assert is_next_mail_blocked() == is_outage
     assert ActiveJob.objects.count() == 6

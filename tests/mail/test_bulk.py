@@ -62,12 +62,8 @@ def test_a_bad_setting_is_explained(settings, value):
         read_limits("limits")
 
 
-@pytest.mark.parametrize(
-    ("detects", "count", "name"),
-    [(True, 11, "send_bulk_email"), (True, 10, "send_email"), (False, 11, "send_email")],
-)
-def test_a_call_with_many_messages_is_bulk_at_the_same_priority(settings, detects, count, name):
-    settings.PGJOBS = {"DETECT_BULK_EMAIL": detects}
+@pytest.mark.parametrize(("count", "name"), [(11, "send_bulk_email"), (10, "send_email")])
+def test_a_call_with_many_messages_is_bulk_at_the_same_priority(count, name):
     send_newsletter(count)
 
     assert set(stored("job_name", "priority")) == {(f"django_pgjobs.mail.{name}", 0)}
@@ -75,7 +71,7 @@ def test_a_call_with_many_messages_is_bulk_at_the_same_priority(settings, detect
 
 def test_many_messages_can_be_urgent_at_the_sites_priority(settings):
     limits = {name: [{"name": name, "per_second": 1}] for name in ("limits", "bulk_limits")}
-    settings.PGJOBS = {"DETECT_BULK_EMAIL": True, "EMAIL_OPTIONS": {"priority": 5, **limits}}
+    settings.PGJOBS = {"EMAIL_OPTIONS": {"priority": 5, **limits}}
 
     with email_options(bulk=False):
         send_newsletter(11)
@@ -104,7 +100,7 @@ def test_an_inner_delay_replaces_an_outer_time():
 
 def test_a_loop_can_be_bulk_and_yields_at_a_limit(settings):
     limits = [{"name": "smtp", "per_second": 1}]
-    settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": limits}, "FAIR_NAMES": False}
+    settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": limits}, "CONCURRENCY": 1}
     with email_options(bulk=True):
         send()
         send()
@@ -183,7 +179,7 @@ def test_a_reset_overtakes_a_limited_newsletter_over_tls(processes, settings, tm
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate := write_certificate(tmp_path / "smtp.pem"))
     server, limit = Server(tls), {"name": "smtp", "per_second": 40}
-    settings.PGJOBS = options = {"DETECT_BULK_EMAIL": True, "EMAIL_OPTIONS": {"limits": [limit]}}
+    settings.PGJOBS = options = {"EMAIL_OPTIONS": {"limits": [limit]}}
     processes.environment |= {
         "DJANGO_SETTINGS_MODULE": "tests.mail.worker_settings",
         "PGJOBS_TEST_SETTINGS": json.dumps(options | {"LEASE_DURATION": 60}),

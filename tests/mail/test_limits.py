@@ -20,9 +20,9 @@ NEWS = {"job_name": "django_pgjobs.mail.send_bulk_email"}
 OTHER = {"job_name": "other"}
 
 
-@pytest.mark.parametrize("is_fair", [True, False])
-def test_a_limit_gives_mail_no_priority(settings, is_fair):
-    settings.PGJOBS = LIMITED | {"FAIR_NAMES": is_fair}
+@pytest.mark.parametrize("options", [{}, {"CONCURRENCY": 1}])
+def test_a_limit_gives_mail_no_priority(settings, options):
+    settings.PGJOBS = LIMITED | options
     with email_options(bulk=True, delay="1 day"):
         send()
     send()
@@ -30,14 +30,12 @@ def test_a_limit_gives_mail_no_priority(settings, is_fair):
     assert ActiveJob.objects.get(**RESET).priority == 0
 
 
-@pytest.mark.parametrize(
-    ("options", "priority"), [({}, 0), ({"FAIR_NAMES": False}, 1), ({"CONCURRENCY": 1}, 1)]
-)
+@pytest.mark.parametrize(("options", "priority"), [({}, 0), ({"CONCURRENCY": 1}, 1)])
 def test_mail_outranks_a_newsletter_only_if_names_do_not_take_turns(settings, options, priority):
     async def view():
         send()
 
-    settings.PGJOBS = LIMITED | {"FAIR_NAMES": True} | options
+    settings.PGJOBS = LIMITED | options
     with email_options(bulk=True):
         send()
     asyncio.run(view())

@@ -26,7 +26,7 @@ LIMITS = [{"name": "smtp", "per_hour": 10_000}]
 def test_the_flag_alone_lets_a_reset_overtake(
     stepped_worker, settings, *, threads, limits, is_bulk, priority
 ):
-    settings.PGJOBS = {"FAIR_NAMES": True, "EMAIL_OPTIONS": {"limits": limits}}
+    settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": limits}}
     with email_options(bulk=is_bulk):
         for _ in range(5):
             send()

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from copy import deepcopy
-from dataclasses import asdict, fields
+from dataclasses import asdict
 
 from django.utils import timezone
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many, operations
-from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.testing import advance, run_jobs
 from tests.model import previews
@@ -21,7 +20,7 @@ from tests.model.actions import OperatedQueue
 from tests.model.cases import agree
 from tests.model.jobs import JOBS, WEEK, deploy, script
 from tests.model.product import Product
-from tests.model.state import KINDS, LIMIT, Refused, Request, Settings
+from tests.model.state import KINDS, LIMIT, Refused, Request
 
 CALLBACKS = {"on_success": "after", "on_failure": "after_failed", "always": "after_ended"}
 _PROGRESS = ("unfinished", "completed", "dead", "cancelled")
@@ -29,10 +28,7 @@ _PROGRESS = ("unfinished", "completed", "dead", "cancelled")
 
 class Game:
     def __init__(self):
-        self.model = OperatedQueue(
-            # An older revision lacks some.
-            Settings(*(getattr(get_settings(), one.name, one.default) for one in fields(Settings)))
-        )
+        self.model = OperatedQueue()
         self.product = Product()
         #: The id of each job and batch, by name.
         self.ids = {}

@@ -13,7 +13,7 @@ from tests.model.state import BACKOFF, KINDS, LIMIT, MAX_ATTEMPTS
 WEEK = timedelta(weeks=1)
 API = Limit(
     "api",
-    at_a_time=LIMIT["concurrency"],
+    concurrency=LIMIT["concurrency"],
     per_day=LIMIT["per_period"],
     per_tenant=True,
     by="account",

@@ -231,7 +231,7 @@ class QueueMachine(RuleBasedStateMachine):
             one = Request(**(request := draw()))
             policy = one.replace, one.if_started, one.if_missing
             # A merged job's expiry counts from its last time.
-            moves = one.replace and one.has_time and self.model.settings.full_replace
+            moves = one.replace and one.has_time
             if moves and any("expires" in other for other in requests):
                 continue
             if policies.setdefault(one.key, policy) == policy:

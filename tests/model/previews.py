@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from inspect import signature
 from io import StringIO
 
 from django.core.management import CommandError, call_command
@@ -14,7 +15,6 @@ from django.utils import timezone
 
 from django_pgjobs import operations
 from django_pgjobs.administration.bulk import work_on
-from django_pgjobs.conf import get_settings
 from django_pgjobs.models import BulkAct
 from django_pgjobs.monitoring import diagnose
 from tests.model.cases import agree
@@ -75,8 +75,8 @@ def act_through_function(action, matching, options, results):
 def _preview(action, matching, keywords, results):
     """Check what the admin's confirmation shows, and return the filter."""
     kind = operations.UnsuccessfulFilter if "status" in matching else operations.UnfinishedFilter
-    # REQUIRE_SELECTION refuses an empty filter. Older revisions have neither it nor ``all``.
-    is_all = matching.keys() <= {"status"} and getattr(get_settings(), "require_selection", False)
+    # An empty filter needs ``all``, which older revisions lack.
+    is_all = matching.keys() <= {"status"} and "all" in signature(kind).parameters
     wanted = kind(**as_keywords(matching), **({"all": True} if is_all else {}))
     # Older revisions can't preview a particular action.
     if hasattr(operations.Preview, "affected"):

@@ -12,8 +12,7 @@ from tests.model.state import BACKOFF, CONDITIONS, LIMIT, Batch, Job, Period, Re
 
 
 class Queue:
-    def __init__(self, settings):
-        self.settings = settings
+    def __init__(self):
         self.now = 0
         self.jobs = {}
         self.batches = {}
@@ -47,7 +46,7 @@ class Queue:
         return job.expires_at is not None and job.expires_at <= self.now and not job.has_run
 
     def is_late_retry(self, job, delay=0):
-        if self.settings.retry_after_expiry or self.successor(job):
+        if self.successor(job):
             return False
         starts_over = job.status == "waiting" and job.is_retry and not job.has_checkpoint
         return starts_over and job.expires_at is not None and job.expires_at <= self.now + delay
@@ -216,7 +215,7 @@ class Queue:
             if request.if_missing:
                 raise Refused("InvalidOption")
             callback = replace(self.draft(request), is_released=False)
-            if self.settings.inherit_tenant and len({one.tenant for one in members}) == 1:
+            if len({one.tenant for one in members}) == 1:
                 callback.tenant = request.tenant or members[0].tenant
             setattr(callback, option, [*getattr(request, option), name])
             callback.shares_key = not callback.is_throttled
@@ -413,10 +412,7 @@ class Queue:
         job.is_retry = ending != "snooze"
         # No handler looks at is_cancelled.
         is_superseded = self.successor(job) or job.has_erased_successor
-        stands = self.settings.exact_outcomes and not is_superseded
-        if ending == "succeed" and job.is_asked_to_stop and not (stands or is_superseded):
-            self.cancel_successors(job)
-        if ending == "succeed" and (stands or not job.is_asked_to_stop):
+        if ending == "succeed" and not (is_superseded and job.is_asked_to_stop):
             self.complete(job)
         elif self.successor(job):
             self.hand_over(job)

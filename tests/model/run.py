@@ -11,7 +11,6 @@ from pathlib import Path
 
 from tests.combinations.run import CURRENT_CODE
 from tests.fixtures.workers import ROOT
-from tests.suite_settings import ORIGINAL
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION
 
@@ -28,7 +27,6 @@ def run_driver(code=CURRENT_CODE, driver="tests.model.driver", **arguments):
         package = Path(folder, "django_pgjobs")
         package.symlink_to(code / "django_pgjobs")
         environment = os.environ | {
-            **({} if code == CURRENT_CODE else ORIGINAL),
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.model.settings",
             "PYTHONPATH": os.pathsep.join([folder, str(ROOT)]),

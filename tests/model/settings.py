@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import environ
 
-from tests.suite_settings import base_settings
+from tests.suite_settings import known_settings
 
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
@@ -21,7 +21,7 @@ INSTALLED_APPS = [
 LOGGING = {"version": 1, "loggers": {"django_pgjobs": {"level": "CRITICAL"}}}
 
 PGJOBS = {
-    **base_settings(),
+    **known_settings(),
     # No heartbeat renews the leases while a game advances the time.
     "LEASE_DURATION": timedelta(weeks=1000),
     # A game deletes history only when it draws that call.

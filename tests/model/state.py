@@ -29,18 +29,6 @@ class Kind:
     cost: int = 1
 
 
-@dataclass(frozen=True)
-class Settings:
-    """The values of ``PGJOBS`` that change the rules."""
-
-    inherit_tenant: bool = False
-    inherit_tags: bool = False
-    full_replace: bool = False
-    unique_next_run: bool = False
-    exact_outcomes: bool = False
-    retry_after_expiry: bool = True
-
-
 KINDS = {
     "plain": Kind(),
     "unique": Kind(unique_by="account"),

@@ -54,7 +54,6 @@ def test_restarts_agree_with_the_model():
 
 
 @pytest.mark.exhaustive
-@pytest.mark.usefixtures("original_settings")
 def test_rare_games_agree_too():
     """A fallback is redriven beside a duplicate, and a retry that is due is postponed."""
     assert run_driver(seed=4, games=[46, 72])["cases"] == []

@@ -2,8 +2,8 @@
 
 ``replace`` acts on the work. A job that hasn't started gets the new arguments, and the time and
 expiry that the call names. One that has started is superseded by a new job, which waits for the
-same parents. With ``if_missing="skip"``, no job is ever written. Without ``FULL_REPLACE``, only
-the arguments carry over. A job's next run is no correction, so it supersedes nothing.
+same parents. With ``if_missing="skip"``, no job is ever written. A job's next run is no
+correction, so it supersedes nothing.
 """
 
 from __future__ import annotations
@@ -52,16 +52,14 @@ class UpdatedQueue(Queue):
             for job in duplicates
         )
         self.supersede(self.write(new), *unstarted)
-        if self.settings.full_replace:
-            self.inherit_parents(new, started)
+        self.inherit_parents(new, started)
         return "added" if duplicates else "created", [new]
 
     def write(self, job):
-        if self.settings.full_replace:
-            for option in CONDITIONS:
-                setattr(job, option, [self.heir(name) for name in getattr(job, option)])
-            if {*job.after} & {*job.after_failed}:
-                raise Refused("InvalidOption")
+        for option in CONDITIONS:
+            setattr(job, option, [self.heir(name) for name in getattr(job, option)])
+        if {*job.after} & {*job.after_failed}:
+            raise Refused("InvalidOption")
         return super().write(job)
 
     def heir(self, name):
@@ -87,7 +85,7 @@ class UpdatedQueue(Queue):
         job.previous_run = None
         if new.group and new.group != job.group:
             job.group, job.position, job.has_turn = new.group, self.last_position(), False
-        if new.replace and self.settings.full_replace:
+        if new.replace:
             if new.has_time:
                 job.due_at = new.due_at
                 job.has_turn &= job.due_at <= self.now
@@ -120,9 +118,9 @@ class UpdatedQueue(Queue):
     def enqueue_from(self, job, request):
         """A running job enqueues other arguments. It isn't its own duplicate."""
         # With an explicit key, the new job may be shared with other people's jobs.
-        if self.settings.inherit_tags and not job.idempotency_key:
+        if not job.idempotency_key:
             request = replace(request, tags=job.tags)
-        has_next_runs = self.settings.unique_next_run and not job.declared.unique_for
+        has_next_runs = not job.declared.unique_for
         has_own_key = job.key and job.key == self.draft(request).key
         if has_own_key and job.is_asked_to_stop and (has_next_runs or job.declared.debounce):
             return "found", [job]

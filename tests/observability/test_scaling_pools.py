@@ -24,8 +24,7 @@ PAST = [
 
 
 @pytest.fixture(autouse=True)
-def jobs(connection, declare, settings):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
+def jobs(connection, declare):
     schedule_command("check", cron="@daily", name="backup")
 
     @declare(name="fetch")

@@ -20,6 +20,8 @@ app = Celery("outages", set_as_current=False)
 app.conf.update(
     broker_transport="django_pgjobs.celery:Transport",
     result_backend="django_pgjobs.celery:ResultBackend",
+    # This site has no celery worker, and pgjobs_worker serves a queue that jobs share.
+    task_default_queue="default",
     worker_pool="prefork" if os.environ["PGJOBS_OUTAGES_POOL"] == "processes" else "threads",
 )
 

@@ -27,8 +27,6 @@ DATABASES = {
 PGJOBS = {
     **base_settings(),
     "CELERY_APP": "tests.outages.jobs.app",
-    # This site has no celery worker.
-    "SERVE_CELERY_QUEUES": True,
     "LEASE_DURATION": timedelta(minutes=5),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.25),
     "REAPER_INTERVAL": timedelta(seconds=0.5),

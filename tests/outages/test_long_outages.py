@@ -17,7 +17,6 @@ from tests.fixtures.database import url_of
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.outages.deployment import COMPLETED, Deployment
 from tests.own_server import make_synchronous
-from tools.recommended import RECOMMENDED
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
@@ -25,13 +24,13 @@ JOBS = "tests.outages.long_jobs"
 REPEATED = ("completed", 1, None, 2)
 TIMERS = "LEASE_DURATION HEARTBEAT_INTERVAL REAPER_INTERVAL POLL_INTERVAL SHUTDOWN_TIMEOUT"
 
-_recommended = PgJobsSettings.from_mapping(RECOMMENDED)
-UNSCALED = {name: getattr(_recommended, name.lower()).total_seconds() for name in TIMERS.split()}
+_defaults = PgJobsSettings.from_mapping({})
+UNSCALED = {name: getattr(_defaults, name.lower()).total_seconds() for name in TIMERS.split()}
 SCALED = {"LEASE_DURATION": 6, "SHUTDOWN_TIMEOUT": 1, "TIMEOUT_GRACE": 1}
 
 
 class Site(Deployment):
-    """A deployment with the recommended settings, whose calls hang until ``answer_calls``."""
+    """A deployment whose calls hang until ``answer_calls``."""
 
     def __init__(self, stack, folder):
         super().__init__(stack, folder)
@@ -40,7 +39,7 @@ class Site(Deployment):
         fcntl.flock(self._calls, fcntl.LOCK_EX)
 
     def configure(self, **settings):
-        values = {**RECOMMENDED, "JOB_MODULES": [JOBS], **settings}
+        values = {"JOB_MODULES": [JOBS], **settings}
         self.processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(values)
 
     def directly(self):

@@ -55,15 +55,13 @@ def customers(configure, settings):
     return customers
 
 
-@pytest.mark.usefixtures("original_settings")
 @pytest.mark.parametrize(
     ("site", "target", "is_reported"),
     [
-        ({}, {}, True),
-        ({"DEFAULTS": "0.7"}, {}, True),
-        ({"DEFAULTS": "0.8", "WEBHOOK_MAX_EVENT_AGE": None}, {}, False),
+        ({}, {}, False),
+        ({"WEBHOOK_MAX_EVENT_AGE": None}, {}, False),
         ({"WEBHOOK_MAX_EVENT_AGE": "1h"}, {}, False),
-        ({"DEFAULTS": "0.8"}, {"FOR_CUSTOMERS": "false"}, True),
+        ({}, {"FOR_CUSTOMERS": "false"}, True),
         ({}, {"FOR_CUSTOMERS": True}, False),
     ],
 )
@@ -148,7 +146,6 @@ def test_a_customers_dead_event_is_seen_without_an_alert(
     assert f"/{event.id}/" in admin_client.get(notice.url, follow=True).text
 
 
-@pytest.mark.usefixtures("original_settings")
 @pytest.mark.parametrize("backend", ["BadSecrets", "BadSetup"])
 def test_events_wait_for_the_site_to_be_fixed(configure, receiver, backend):
     configure()

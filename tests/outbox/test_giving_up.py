@@ -37,13 +37,9 @@ SHELF = {"BACKEND": "tests.outbox.targets.Shelf"}
 WEBHOOKS = {"BACKEND": "django_pgjobs.outbox.webhooks.Webhooks"}
 
 
-@pytest.mark.parametrize("retries_expire", [True, False])
 @pytest.mark.parametrize("status", [401, 503])
-def test_events_die_on_time_whatever_holds_them(
-    configure, settings, receiver, status, retries_expire
-):
+def test_events_die_on_time_whatever_holds_them(configure, receiver, status):
     configure(MAX_ATTEMPTS=100, MAX_EVENT_AGE="3 days", FOR_CUSTOMERS=True)
-    settings.PGJOBS = {**settings.PGJOBS, "RETRY_AFTER_EXPIRY": not retries_expire}
     events = send(receiver.url(status), 6) + send(receiver.url(status), 2, key="a")
     wait("1s", "71h")
     gates = {job.held_by.split()[0] for job in ActiveJob.objects.exclude(held_by=None)}
@@ -100,7 +96,7 @@ def test_the_page_of_an_event_that_died_without_an_attempt(settings, admin_clien
 
 def test_a_retry_that_is_claimed_just_too_late_is_still_sent(settings, monkeypatch):
     target = SHELF | {"MAX_EVENT_AGE": "1h"}
-    settings.PGJOBS = {"OUTBOX": {"customers": target}, "RETRY_AFTER_EXPIRY": False}
+    settings.PGJOBS = {"OUTBOX": {"customers": target}}
     publish("placed", "refuse", to="customers")
     wait("1s")
     # Maintenance hasn't looked yet.
@@ -141,9 +137,9 @@ def test_the_setting_is_the_default_of_webhooks(settings, default, target, age):
     assert get_target("customers").max_event_age == age
 
 
-@pytest.mark.usefixtures("original_settings")
-def test_without_the_setting_a_webhook_waits_forever(configure, receiver):
+def test_without_a_maximum_age_a_webhook_waits_forever(configure, settings, receiver):
     configure(MAX_ATTEMPTS=100)
+    settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_MAX_EVENT_AGE": None}
     send(receiver.url(503))
 
     wait("1s", "30 days")
@@ -189,12 +185,9 @@ def test_an_event_knows_its_tenant_but_does_not_send_it(settings):
     ],
 )
 @pytest.mark.parametrize("is_own", [False, True])
-def test_only_the_sites_own_receiver_is_a_problem(
-    configure, settings, receiver, *, status, kinds, is_own
-):
+def test_only_the_sites_own_receiver_is_a_problem(configure, receiver, *, status, kinds, is_own):
     url, attempts = receiver.url(status), 1 if Kind.DEAD_JOBS in kinds else 100
     configure(MAX_ATTEMPTS=attempts, ADDRESS=url if is_own else "https://own.invalid/")
-    settings.PGJOBS = {"DEFAULTS": "0.8", **settings.PGJOBS}
     send(url, 6, tenant=7)
     send(url, 2, tenant=7, key="a")
 

@@ -16,9 +16,8 @@ HOST = 'outbox/"customers","127.0.0.1"'
 
 
 @pytest.fixture(autouse=True)
-def per_url(configure, settings):
+def _target(configure):
     configure(MAX_ATTEMPTS=100, FOR_CUSTOMERS=True)
-    settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_BREAKER_PER_URL": True}
 
 
 def urls(receiver, status, count):
@@ -30,14 +29,12 @@ def opened():
 
 
 @pytest.mark.parametrize("status", [403, 429, 500])
-@pytest.mark.parametrize(("is_on", "expected"), [(True, "completed"), (False, "blocked")])
-def test_a_broken_url_stops_only_itself(settings, receiver, status, is_on, expected):
-    settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_BREAKER_PER_URL": is_on}
+def test_a_broken_url_stops_only_itself(receiver, status):
     deliver(*[receiver.url(status)] * 6)
 
     broken, healthy = deliver(receiver.url(status), receiver.url(200))
 
-    assert (broken.status, healthy.status) == ("blocked", expected)
+    assert (broken.status, healthy.status) == ("blocked", "completed")
 
 
 def test_many_revoked_urls_blame_neither_their_host_nor_the_site(receiver):
@@ -111,20 +108,10 @@ def test_blocked_events_are_delivered_after_the_secret_key_changes(receiver, set
     assert {event.status for event in events} == {"completed"}
 
 
-@pytest.mark.parametrize(
-    ("isolates", "status", "count"), [(True, 500, 1), (True, 404, 0), (False, 500, 0)]
-)
+@pytest.mark.parametrize(("status", "count"), [(500, 1), (404, 0)])
 @pytest.mark.exhaustive
-def test_slow_failures_open_a_urls_breaker(
-    configure, settings, receiver, *, isolates, status, count
-):
+def test_slow_failures_open_a_urls_breaker(configure, receiver, status, count):
     configure(MAX_ATTEMPTS=1)
-    settings.PGJOBS = {
-        **settings.PGJOBS,
-        "WEBHOOK_BREAKER_PER_URL": True,
-        "ISOLATE_FAILURES": isolates,
-    }
-
     for _ in range(5):
         wait("11 min")
         deliver(receiver.url(status))

@@ -28,5 +28,4 @@ STORAGES = {
 PGJOBS = base_settings() | {
     "JOB_MODULES": [ROOT_URLCONF],
     "ENCRYPTION_KEYS": [env("SITE_KEY")],
-    "ENCRYPT_RESULTS": True,
 }

@@ -13,9 +13,7 @@ from pathlib import Path
 from random import Random
 
 import django
-from django.conf import settings
 from django.core.management import call_command
-from django.test import override_settings
 
 from django_pgjobs.exceptions import InvalidPayload
 from tests.published_models.instances import make_instance
@@ -37,20 +35,19 @@ def install():
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
 
 
-def send_all(random, count, *, is_exact):
+def send_all(random, count):
     """Print what became of ``count`` instances of each model; return whether that is enough."""
     jobs = import_module("tests.published_models.jobs")
     sent = []
     refused = set()
-    with override_settings(PGJOBS=settings.PGJOBS | {"EXACT_TYPES": is_exact}):
-        for model, job in [*jobs.JOBS.items()] * count:
-            value = make_instance(model, random)
-            digest = jobs.digest(value, is_exact=is_exact)
-            try:
-                sent.append((job.name, job.enqueue(value, is_exact).id, digest))
-            except InvalidPayload as error:
-                refused.add(model)
-                print(f"refused: {job.name}: {error}")
+    for model, job in [*jobs.JOBS.items()] * count:
+        value = make_instance(model, random)
+        digest = jobs.digest(value)
+        try:
+            sent.append((job.name, job.enqueue(value).id, digest))
+        except InvalidPayload as error:
+            refused.add(model)
+            print(f"refused: {job.name}: {error}")
     subprocess.run(
         [sys.executable, "-m", "django", "pgjobs_worker", "--until-empty", "-v0"], check=True
     )
@@ -62,7 +59,7 @@ def send_all(random, count, *, is_exact):
     packages = Counter(model.__module__.partition(".")[0] for model in jobs.JOBS)
     accepted = 1 - len(refused) / packages.total()
     print(
-        f"EXACT_TYPES={is_exact}: {packages.total()} models {dict(packages)}, "
+        f"{packages.total()} models {dict(packages)}, "
         f"{accepted:.1%} always accepted; {len(sent)} jobs, {len(changed)} changed"
     )
     return packages.total() >= MIN_MODELS and accepted >= MIN_ACCEPTED and not changed
@@ -79,9 +76,7 @@ def main():
         os.environ["DJANGO_SETTINGS_MODULE"] = "tests.published_models.settings"
         django.setup()
         call_command("migrate", verbosity=0)
-        random = Random(options.seed)
-        passed = [send_all(random, options.instances, is_exact=mode) for mode in (False, True)]
-    return int(not all(passed))
+        return int(not send_all(Random(options.seed), options.instances))
 
 
 if __name__ == "__main__":

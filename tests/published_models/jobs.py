@@ -13,13 +13,13 @@ from tests.definitions.arguments.states import describe
 MODULES = ("anthropic.types", "openapi_pydantic.v3.v3_0", "openapi_pydantic.v3.v3_1")
 
 
-def digest(value, *, is_exact):
-    return sha256(repr(describe(value, with_unset=is_exact)).encode()).hexdigest()
+def digest(value):
+    return sha256(repr(describe(value)).encode()).hexdigest()
 
 
 def declare(model):
-    def receive(value, is_exact):
-        return digest(value, is_exact=is_exact)
+    def receive(value):
+        return digest(value)
 
     receive.__annotations__ = {"value": model}
     return job(name=f"{model.__module__}.{model.__name__}", large_payload=True)(receive)

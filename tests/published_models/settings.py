@@ -2,8 +2,6 @@ from __future__ import annotations
 
 import environ
 
-from tools.recommended import RECOMMENDED
-
 SECRET_KEY = "for-tests-only"
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "django_pgjobs"]
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
@@ -14,4 +12,4 @@ LOGGING = {
     "loggers": {"django_pgjobs": {"handlers": ["console"], "level": "WARNING"}},
 }
 # Some fields are named like secrets.
-PGJOBS = {**RECOMMENDED, "JOB_MODULES": ["tests.published_models.jobs"], "SECRETS": "allow"}
+PGJOBS = {"JOB_MODULES": ["tests.published_models.jobs"], "SECRETS": "allow"}

@@ -15,7 +15,6 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.testing.worker import InlineWorker
 from tests.security.roles import create_role
 from tests.shards.conftest import addresses, layout, shards
-from tools.recommended import RECOMMENDED
 
 from .site import TEA, Meeting, Site
 
@@ -44,9 +43,9 @@ def redeclare(declare, function=None, **options):
 
 @pytest.fixture
 def site(condition, tables, declare, settings, request):
-    """Return a site with the recommended settings, which the guides assume."""
+    """Return a site with the default settings, which the guides assume."""
     site = Site(partial(redeclare, declare) if condition == "redeclared" else declare)
-    pgjobs = {**RECOMMENDED, "CURRENT_TENANT": "tests.recipes.site.current_tenant"}
+    pgjobs = {"CURRENT_TENANT": "tests.recipes.site.current_tenant"}
     if django.VERSION >= (6, 1):
         queue = {"BACKEND": QUEUE, "OPTIONS": {"using": "real"}}
         settings.MAILERS = {"default": queue, "real": {"BACKEND": LOCMEM}}

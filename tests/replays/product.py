@@ -264,9 +264,7 @@ class JobScript(Script):
             self.play.reach("inside", key)
             is_child = name.startswith("start ")
             if not is_child and self.play.reach("work", key) and self.context.is_cancelled:
-                # Without the setting, a step that returns a value counts as finished.
-                is_strict = getattr(get_settings(), "strict_steps", False)
-                return f"result of {key}" if is_strict else None
+                return f"result of {key}"
             if atomic:
                 write_effect(key)
             tries = range(max_attempts if max_attempts > 1 else 0)

@@ -63,8 +63,7 @@ def test_a_job_without_its_key_waits_and_stops_no_other(db, deploy, settings):
 
 
 @pytest.mark.parametrize("fired_by", ["operator", "scheduler", "scheduler without the code"])
-def test_a_schedules_job_has_the_keys_of_an_enqueued_one(connection, deploy, settings, fired_by):
-    settings.PGJOBS = settings.PGJOBS | {"SQL_DECLARED_OPTIONS": True}
+def test_a_schedules_job_has_the_keys_of_an_enqueued_one(connection, deploy, fired_by):
     row = operations.put_schedule(
         deploy(), name="hourly", cron="@hourly", tenant=7, arguments={"insurer": "a"}
     )

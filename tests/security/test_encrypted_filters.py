@@ -48,25 +48,17 @@ def deploy(declare):
     return deploy
 
 
-@pytest.fixture
-def _refusing(settings):
-    settings.PGJOBS = settings.PGJOBS | {"REFUSE_ENCRYPTED_FILTERS": True}
-
-
 @pytest.mark.parametrize("lookup", FILTERS)
-def test_it_warns_the_caller_and_selects_nothing(settings, deploy, lookup):
-    settings.PGJOBS = settings.PGJOBS | {"REFUSE_ENCRYPTED_FILTERS": False}
+def test_a_filter_on_an_encrypted_argument_is_refused(deploy, lookup):
     jobs = deploy()
     condition = Q((lookup, FILTERS[lookup]))
 
     for query in (jobs.filter(condition), jobs.exclude(condition)):
-        with pytest.warns(RuntimeWarning, match="remind encrypts") as caught:
-            assert query.count() == 0
-        assert caught[0].filename == __file__
+        with pytest.raises(OperationError, match="remind encrypts"):
+            query.count()
 
 
 @pytest.mark.quick
-@pytest.mark.usefixtures("_refusing")
 @pytest.mark.parametrize("names_job", [True, False])
 def test_a_refused_cancellation_changes_nothing(deploy, names_job):
     named = deploy()
@@ -78,7 +70,6 @@ def test_a_refused_cancellation_changes_nothing(deploy, names_job):
     assert len(run_jobs()) == 3
 
 
-@pytest.mark.usefixtures("_refusing")
 def test_a_backlog_from_an_earlier_declaration_is_noticed(deploy):
     deploy(tenant=7)
     jobs = deploy(tenant=8, encrypt=["text"]).filter(payload__visit=1)
@@ -88,7 +79,6 @@ def test_a_backlog_from_an_earlier_declaration_is_noticed(deploy):
     assert jobs.of_tenant(8).count() == 1
 
 
-@pytest.mark.usefixtures("_refusing")
 class TestReadableArguments:
     @pytest.mark.parametrize(
         "options", [{"encrypt": ["text"]}, {"encrypt": False}, {"unique_by": "visit"}]

@@ -1,4 +1,4 @@
-"""With ENCRYPT_RESULTS, results, output, cursors and logs are unreadable at rest."""
+"""The results, output, cursors and logs of encrypted jobs are unreadable at rest."""
 
 from __future__ import annotations
 
@@ -43,7 +43,6 @@ def keys(tables, settings):
             **SETTINGS,
             "CELERY_APP": "tests.celery.transport.tasks.app",
             "ENCRYPTION_KEYS": list(keys),
-            "ENCRYPT_RESULTS": True,
             **others,
         }
 
@@ -58,7 +57,7 @@ def rotate(keys):
         done = reencrypt()
         assert (done.unreadable, done.busy) == (0, 0)
         # Readers go by the stored form.
-        keys(NEW, ENCRYPT_RESULTS=False)
+        keys(NEW)
 
     return rotate
 
@@ -101,7 +100,7 @@ def test_a_dump_has_no_marker_and_after_a_rotation_no_old_key(declare, conninfo,
 
 @pytest.mark.slow
 def test_values_from_before_the_setting_are_encrypted_later(declare, conninfo, keys, rotate):
-    keys(OLD, ENCRYPT=True, ENCRYPT_RESULTS=False)
+    keys(OLD, ENCRYPT=False)
     plant(declare, SECRET, "label")
     plant_in_celery(SECRET)
     assert {"jobs_completed", "pgjobs_output"} < tables_with(conninfo, SECRET)
@@ -114,7 +113,7 @@ def test_values_from_before_the_setting_are_encrypted_later(declare, conninfo, k
 
 @pytest.mark.parametrize("was_on", [True, False])
 def test_every_reader_works_without_the_old_key(letter, keys, rotate, admin_client, was_on):
-    keys(OLD, ENCRYPT=True, ENCRYPT_RESULTS=was_on)
+    keys(OLD, ENCRYPT=was_on)
     job, task = letter.enqueue(), tasks.echo.enqueue(SECRET)
     (run,) = [one for one in run_jobs() if one.id == job.id]
 

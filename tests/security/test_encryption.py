@@ -18,7 +18,6 @@ from django_pgjobs import Breaker, ChunkedJob, enqueue_many, get_job
 from django_pgjobs.administration.operations import cancel, redrive
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.administration.schedules import put_schedule, run_schedule
-from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
@@ -181,8 +180,8 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     call_command("pgjobs_encrypt", "--json")
 
     people, programs = capsys.readouterr().out.split("{")
-    # Three payloads, and the result if it is encrypted.
-    assert people.splitlines()[-1] == f"re-encrypted: {3 + get_settings().encrypt_results}"
+    # Three payloads, and the result.
+    assert people.splitlines()[-1] == "re-encrypted: 4"
     assert json.loads("{" + programs) == {
         "changed": 0,
         "unreadable": 0,

@@ -34,7 +34,7 @@ IBAN = "DE02120300000000202051"
 @pytest.fixture
 def use_keys(settings):
     def use_keys(*keys, **more):
-        settings.PGJOBS = {"ENCRYPTION_KEYS": keys, "ENCRYPT_RESULTS": True, **more}
+        settings.PGJOBS = {"ENCRYPTION_KEYS": keys, **more}
 
     use_keys(OLD)
     return use_keys

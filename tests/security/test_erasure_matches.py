@@ -47,7 +47,7 @@ FORMS = [
     lambda address: json.dumps({address: f"\t{address}"}),
 ]
 WAYS = ["result", "log", "output", "cursor", "step", "error"]
-ENCRYPTED = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True, "ENCRYPT_RESULTS": True}
+ENCRYPTED = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}
 
 
 @pytest.fixture
@@ -118,8 +118,6 @@ def test_erasing_one_person_changes_no_one_elses_jobs(declare, celery, settings,
 def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, monkeypatch, seed):
     random, owners = Random(seed), {}
     settings.PGJOBS = settings.PGJOBS | (ENCRYPTED if seed % 2 else {})
-    # The list mixes names with addresses and ids.
-    settings.PGJOBS = settings.PGJOBS | {"STRICT_ERASURE_LISTS": False}
     local, number = random.choice(["ann", "jd81", "zoë"]), random.randrange(100_000, 999_999)
     name, other = random.sample(["Ann Doe", "Nora O'Neil", "Zoë Li", "Tom Null", "Li, Wei"], 2)
     names = random.sample([name, f"Mary-{name}", f"{name}son", other], 4)
@@ -159,9 +157,15 @@ def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, mo
     csv.writer(stream, quoting=quoting).writerows([cell] for cell in ["Customer", *cells])
     monkeypatch.setattr("sys.stdin", io.StringIO(stream.getvalue()))
 
+    # Beside addresses, a name or a short id has to be confirmed if it selects further jobs.
+    confirmed = [
+        f"--confirm-line={line}"
+        for line, cell in enumerate(cells, start=2)
+        if any(cell in (name, str(number)) for name, _, number in listed)
+    ]
     # Other people's addresses may be doubtful.
     with suppress(CommandError):
-        answer("pgjobs_erase", "--text=-")
+        answer("pgjobs_erase", "--text=-", *confirmed)
 
     erased = CompletedJob.objects.filter(payload={"$erased": True})
     theirs = {job_id for job_id in owners if owners[job_id] in listed}
@@ -254,9 +258,7 @@ def test_neither_syntax_nor_part_of_a_number_is_a_match(celery, settings, encryp
     assert done.jobs == done.entries == 3
 
 
-def test_an_erased_result_does_not_read_as_none(declare, settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
-
+def test_an_erased_result_does_not_read_as_none(declare):
     @declare()
     def total(context: JobContext):
         for parent in context.parents:
@@ -313,8 +315,7 @@ def test_encrypted_results_without_a_job_are_erased(celery, settings):
 
 class TestLists:
     @pytest.fixture
-    def erase_list(self, monkeypatch, settings):
-        settings.PGJOBS = {**settings.PGJOBS, "STRICT_ERASURE_LISTS": False}
+    def erase_list(self, monkeypatch):
         collect.enqueue(email=ANN)
         collect.enqueue(name="Ann Lee")
         collect.enqueue(email="bob@example.com", by="email", subject="Spring Sale", to="Kunden")
@@ -386,9 +387,7 @@ def test_archives_and_other_result_backends_are_named(connection, celery, monkey
     assert "secret" not in warnings
 
 
-@pytest.mark.parametrize("inherits", [False, True])
-def test_children_inherit_tags_unless_they_may_be_someone_elses(declare, settings, inherits):
-    settings.PGJOBS = {"INHERIT_TAGS": inherits}
+def test_children_inherit_tags_unless_they_may_be_someone_elses(declare):
     later = echo.using(delay=3600)
 
     @declare(unique_by=["value"])
@@ -407,13 +406,11 @@ def test_children_inherit_tags_unless_they_may_be_someone_elses(declare, setting
     done = erase(Person(tag="customer:1"))
 
     left = {job.payload["value"]: job.pk for job in ActiveJob.objects.all()}
-    assert left.keys() == {"other", "shared", *(() if inherits else ("plain", "tagged"))}
-    assert done.uncertain == [f"job {left['shared']}"] * inherits
+    assert left.keys() == {"other", "shared"}
+    assert done.uncertain == [f"job {left['shared']}"]
 
 
-def test_tags_pass_through_unique_jobs(declare, settings):
-    settings.PGJOBS = {"INHERIT_TAGS": True, "UNIQUE_NEXT_RUN": True}
-
+def test_tags_pass_through_unique_jobs(declare):
     @declare(unique_by="account")
     def poll(account, run=1):
         poll.using(delay=3600 if run == 2 else None).enqueue(account, run + 1)
@@ -436,9 +433,7 @@ def test_tags_pass_through_unique_jobs(declare, settings):
     assert (done.jobs, done.uncertain) == (4, [f"job {job.pk}" for job in shared])
 
 
-def test_the_child_of_a_chunk_inherits_only_what_all_its_jobs_have(declare, settings):
-    settings.PGJOBS = {"INHERIT_TAGS": True}
-
+def test_the_child_of_a_chunk_inherits_only_what_all_its_jobs_have(declare):
     @declare(chunk=2)
     def parent(jobs):
         echo.using(delay=3600).enqueue()

@@ -28,7 +28,7 @@ SECRET = "jane@example.com"
 
 @pytest.fixture(autouse=True)
 def _encrypting(settings):
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True, "ENCRYPT_RESULTS": True}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}
 
 
 def plain_job(**fields):

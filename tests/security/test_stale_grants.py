@@ -12,7 +12,6 @@ from django_pgjobs.management.role_script import ROLES
 from django_pgjobs.observability.database.setup_checks import check_roles
 from tests.fixtures.workers import ROOT
 from tests.security.roles import Site, names_of, run_command
-from tools.recommended import RECOMMENDED
 
 pytestmark = pytest.mark.exhaustive
 
@@ -39,6 +38,14 @@ def site(connection):
         superuser.execute(script)
     yield site
     site.drop()
+
+
+@pytest.fixture
+def lenient(tmp_path):
+    """Return the options that give a command settings in which grants aren't required."""
+    settings = "from tests.settings import *\nPGJOBS['REQUIRE_GRANTS'] = False"
+    (tmp_path / "lenient.py").write_text(settings)
+    return ["--settings=lenient", f"--pythonpath={tmp_path}"]
 
 
 def findings_after(owner, statement):
@@ -80,8 +87,7 @@ def test_each_kind_of_gap_is_found_and_nothing_else(site):
             assert text.endswith(" on pgjobs_steps.")
 
 
-@pytest.mark.usefixtures("original_settings")
-def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
+def test_the_doctor_maintenance_and_workers_name_the_remedy(site, lenient):
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE ALL ON pgjobs_output FROM {site.role('worker')}; {UNPROTECT}")
 
@@ -91,7 +97,7 @@ def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
         ("worker", ["pgjobs_worker", "--until-empty"], 0),
         ("worker", ["pgjobs_worker", "--until-empty", "--maintain"], 1),
     ]:
-        code, (grants, policies, *others) = remedies_of(site, role, *command)
+        code, (grants, policies, *others) = remedies_of(site, role, *command, *lenient)
 
         assert code == exit_code
         assert "pgjobs_output" in grants
@@ -99,21 +105,19 @@ def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
         assert any("without --maintain" in line for line in others) == ("--maintain" in command)
 
 
-@pytest.mark.usefixtures("original_settings")
-def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
+def test_a_worker_that_may_not_store_declarations_runs_jobs(site, lenient):
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE ALL ON pgjobs_declarations FROM {site.role('worker')}")
         owner.execute("SELECT pgjobs_enqueue('tests.noop')")
 
-        run_command(site, "worker", "pgjobs_worker", "--until-empty")
+        run_command(site, "worker", "pgjobs_worker", "--until-empty", *lenient)
 
         assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
 
 
 @pytest.mark.exhaustive
-def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site, tmp_path):
-    (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
-    worker = ["pgjobs_worker", "--until-empty", "--settings=strict", f"--pythonpath={tmp_path}"]
+def test_a_worker_starts_only_with_its_grants(site):
+    worker = ["pgjobs_worker", "--until-empty"]
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE INSERT ON pgjobs_output FROM {site.role('worker')}")
         owner.execute("SELECT pgjobs_enqueue('tests.noop')")
@@ -154,9 +158,8 @@ app.worker_main(["worker", "--pool=solo"])
 
 
 @pytest.mark.parametrize("program", [EMBEDDED, CELERY], ids=["embedded", "celery"])
-def test_other_kinds_of_workers_need_their_grants_too(site, tmp_path, program):
-    (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
-    shell = ["shell", "--settings=strict", f"--pythonpath={tmp_path}", "--command", program]
+def test_other_kinds_of_workers_need_their_grants_too(site, program):
+    shell = ["shell", "--command", program]
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE INSERT ON pgjobs_output FROM {site.role('worker')}")
         owner.execute("SELECT pgjobs_enqueue('tests.noop')")

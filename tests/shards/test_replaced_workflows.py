@@ -15,9 +15,7 @@ from .conftest import ABROAD
 
 
 @pytest.fixture
-def flow(shards, declare, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "FULL_REPLACE": True}
-
+def flow(shards, declare):
     @declare(unique_by=[])
     def pay(amount: int) -> int:
         return amount

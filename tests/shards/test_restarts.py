@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.usefixtures("shards"), pytest.mark.slow]
 @pytest.mark.parametrize("shard", ["eu", "home"])
 @pytest.mark.parametrize("label", ["aware", "unaware"])
 def test_a_restarted_export_is_written_once(declare, settings, label, shard):
-    settings.PGJOBS = layout(ABROAD, EXACT_OUTCOMES=True)
+    settings.PGJOBS = layout(ABROAD)
     done = []
 
     @declare(name="export", unique_by=[], unique_for="1 hour")
@@ -34,7 +34,7 @@ def test_a_restarted_export_is_written_once(declare, settings, label, shard):
         assert old.cancel()
         assert its_export.enqueue("new").created
     if shard == "home":
-        settings.PGJOBS = layout(EXACT_OUTCOMES=True)
+        settings.PGJOBS = layout()
         TenantMove(None, ABROAD, source="eu", target="home", patience=timedelta(0)).run()
     run_jobs()
 

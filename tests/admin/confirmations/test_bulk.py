@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
+from urllib.parse import urlencode
 
 import pytest
 import time_machine
@@ -336,14 +337,17 @@ def test_an_empty_until_does_not_include_later_jobs(admin_client):
 
 
 @pytest.mark.parametrize("name", ["job", "queue", "status", "tenant", "since"])
-def test_a_blank_condition_selects_nothing(admin_client, settings, name):
-    # Otherwise the empty filter that would result is refused too.
-    settings.PGJOBS = {"REQUIRE_SELECTION": False}
-    factories.pending_job()
+def test_a_blank_condition_selects_nothing(admin_client, name):
+    job = factories.pending_job()
+    # With another condition, because a filter without any is refused anyway.
+    other = {"queue": job.queue_name} if name == "job" else {"job": job.job_name}
+    purge = url("activejob", "purge") + f"?{urlencode(other)}"
 
-    admin_client.post(url("activejob", "purge") + f"?{name}=%20", {"reason": "Test."})
-
+    admin_client.post(f"{purge}&{name}=%20", {"reason": "Test."})
     assert ActiveJob.objects.exists()
+
+    admin_client.post(purge, {"reason": "Test."})
+    assert not ActiveJob.objects.exists()
 
 
 def test_a_blank_tenant_does_not_widen_another_condition(admin_client):

@@ -60,9 +60,7 @@ def age(**time):
         ({"backoff": lambda attempt, error: 1}, []),
     ],
 )
-def test_the_page_says_how_long_retries_last(viewer, settings, declare, options, shown):
-    settings.PGJOBS = {"DEFAULTS": "0.4"}
-
+def test_the_page_says_how_long_retries_last(viewer, declare, options, shown):
     @declare(name="retried", **options)
     def retried(): ...
 

@@ -14,9 +14,7 @@ pytestmark = pytest.mark.usefixtures("tables")
 
 
 @pytest.fixture
-def restart(declare, settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
-
+def restart(declare):
     @declare(name="clean_up")
     def clean_up():
         pass

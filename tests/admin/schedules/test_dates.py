@@ -121,18 +121,15 @@ def test_a_read_only_page_shows_the_dates_and_the_overlap(operator):
     assert "one at a time" in page
 
 
-@pytest.mark.parametrize(("is_strict", "stored"), [(True, True), (False, None)])
-def test_a_new_schedule_gets_the_overlap_of_one_in_code(operator, settings, is_strict, stored):
-    settings.PGJOBS = {"STRICT_SCHEDULES": is_strict}
+def test_a_new_schedule_gets_the_overlap_of_one_in_code(operator):
     form = operator.get(url("cronschedule", "add")).context["adminform"].form
 
     schedule = add(operator, overlap=form["overlap"].value())
 
-    assert (schedule.overlap, schedule.one_at_a_time) == ("allow", stored)
+    assert (schedule.overlap, schedule.one_at_a_time) == ("allow", True)
 
 
-def test_the_overlap_changes_only_when_another_is_chosen(operator, settings):
-    settings.PGJOBS = {"STRICT_SCHEDULES": True}
+def test_the_overlap_changes_only_when_another_is_chosen(operator):
     schedule = add(operator, overlap="allow")
 
     assert edit(operator, schedule, priority=1).one_at_a_time is None

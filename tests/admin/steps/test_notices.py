@@ -10,6 +10,7 @@ from django.db.models import F
 from django.urls import reverse
 
 from django_pgjobs import JobContext
+from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.testing import advance, run_jobs
@@ -26,9 +27,8 @@ def page_of(client, job, **query):
 
 
 @pytest.fixture
-def checkout(declare, settings):
+def checkout(declare):
     """Return a function that runs a job whose step fails once, and whose replay may skip it."""
-    settings.PGJOBS = {"STRICT_STEPS": False}
     tried = set()
 
     def charge(job_id):
@@ -51,11 +51,17 @@ def checkout(declare, settings):
     return checkout
 
 
+def as_completed(job):
+    """Give a job the stored form in which earlier releases could complete it."""
+    CompletedJob.objects.filter(pk=job.id).update(status="completed")
+    return job
+
+
 def test_an_unreached_step_is_named_with_its_cure_but_is_no_problem(viewer, checkout):
     checkout(is_guarded=False)
     problems = viewer.get(OVERVIEW).context["problems"]
-    checkout()
-    job = checkout()
+    as_completed(checkout())
+    job = as_completed(checkout())
 
     page, overview = page_of(viewer, job), viewer.get(OVERVIEW)
 
@@ -75,14 +81,13 @@ def test_a_replay_that_reaches_its_step_gets_no_notice(viewer, checkout):
 
 
 def test_the_notice_lasts_a_day(viewer, checkout):
-    checkout()
+    as_completed(checkout())
     JobStep.objects.update(unreached_at=F("unreached_at") - timedelta(hours=25))
 
     assert not viewer.get(OVERVIEW).context["unreached"]
 
 
-def test_a_job_that_is_dead_instead_is_only_a_problem(viewer, checkout, settings):
-    settings.PGJOBS = {"STRICT_STEPS": True}
+def test_a_job_that_is_dead_instead_is_only_a_problem(viewer, checkout):
     job = checkout()
 
     overview = viewer.get(OVERVIEW).context
@@ -93,13 +98,13 @@ def test_a_job_that_is_dead_instead_is_only_a_problem(viewer, checkout, settings
 
 
 def test_the_notice_needs_the_permission_to_view_finished_jobs(client_of, checkout):
-    checkout()
+    as_completed(checkout())
 
     assert CURE not in client_of("view_activejob").get(OVERVIEW).text
 
 
 def test_the_notice_leaves_out_other_tenants(viewer, checkout, settings):
-    own, _other = checkout(), checkout(tenant=8)
+    own, _other = as_completed(checkout()), as_completed(checkout(tenant=8))
     settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
 
     (notice,) = viewer.get(OVERVIEW).context["unreached"]

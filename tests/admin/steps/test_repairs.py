@@ -243,12 +243,10 @@ def test_a_hook_is_named_before_a_workflow_continues(operator, declare):
 
 
 @pytest.fixture
-def once(declare, settings):
+def once(declare):
     """Return a dead job, whose step "pay" has had its effect but has no result."""
 
     def once(case):
-        settings.PGJOBS = {"STRICT_STEPS": True}
-
         def pay(context):
             if case == "stopped early":
                 get_job(context.id).cancel()

@@ -311,9 +311,7 @@ def test_an_invalid_filter_is_rejected(kind, values, message):
         (operations.iter_redrives, UnsuccessfulFilter(status="cancelled")),
     ],
 )
-def test_a_filter_without_a_condition_is_rejected(settings, action, wanted):
-    settings.PGJOBS = {"REQUIRE_SELECTION": True}
-
+def test_a_filter_without_a_condition_is_rejected(action, wanted):
     with pytest.raises(OperationError, match="all=True"):
         action(None, wanted)
 
@@ -322,9 +320,7 @@ def test_a_filter_without_a_condition_is_rejected(settings, action, wanted):
     "wanted",
     [UnfinishedFilter(tenant=0), UnfinishedFilter(status="pending"), filters.ChosenJobs((1,))],
 )
-def test_one_condition_is_enough(settings, wanted):
-    settings.PGJOBS = {"REQUIRE_SELECTION": True}
-
+def test_one_condition_is_enough(wanted):
     assert list(operations.iter_purges(None, wanted)) == []
 
 

@@ -38,24 +38,15 @@ def in_request(settings):
     """Return a function that makes a tenant the current one."""
     token = TENANT.set(None)
 
-    def in_request(tenant, *, is_strict=True):
-        settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current", "STRICT_SCHEDULES": is_strict}
+    def in_request(tenant):
+        settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
         TENANT.set(tenant)
 
     yield in_request
     TENANT.reset(token)
 
 
-def test_a_schedule_that_ignores_the_current_tenant_is_saved_with_a_warning(digest, in_request):
-    in_request(7, is_strict=False)
-
-    with pytest.warns(RuntimeWarning, match="'digest'.*tenant=0") as caught:
-        row = put_schedule(digest, name="digest", cron="@daily")
-
-    assert (row.tenant_id, caught[0].filename) == (0, __file__)
-
-
-def test_a_strict_site_refuses_it(digest, in_request):
+def test_a_schedule_that_ignores_the_current_tenant_is_refused(digest, in_request):
     in_request(7)
 
     with pytest.raises(InvalidSchedule, match="tenant=0"):
@@ -64,9 +55,7 @@ def test_a_strict_site_refuses_it(digest, in_request):
     assert not CronSchedule.objects.exists()
 
 
-def test_a_strict_site_also_refuses_it_in_a_job_of_a_tenant(digest, settings):
-    settings.PGJOBS = {"INHERIT_TENANT": True, "STRICT_SCHEDULES": True}
-
+def test_it_is_also_refused_in_a_job_of_a_tenant(digest):
     @job(name="tests.sign_up")
     def sign_up() -> None:
         put_schedule(digest, name="digest", cron="@daily")
@@ -98,7 +87,7 @@ def test_the_tenant_of_an_argument_is_accepted(digest, in_request):
 
 
 def test_a_tenant_function_that_needs_a_request_does_not_stop_a_script(digest, settings):
-    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current", "STRICT_SCHEDULES": True}
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
 
     assert put_schedule(digest, name="digest", cron="@daily").tenant_id == 0
 

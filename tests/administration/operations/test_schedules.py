@@ -187,14 +187,11 @@ class TestPut:
         assert (tokyo.name, tokyo.tenant_id, tokyo.timezone) == ("sum", 1, "Asia/Tokyo")
         assert (tokyo.job_name, tokyo.payload, tokyo.owner) == ("tests.add", {"left": 1}, "")
 
-    @pytest.mark.parametrize(("is_declared", "queue"), [(False, "mail"), (True, "")])
-    def test_the_job_can_be_given_by_name(self, settings, is_declared, queue):
-        settings.PGJOBS = {"SQL_DECLARED_OPTIONS": is_declared}
-
+    def test_the_job_can_be_given_by_name(self):
         row = put_schedule(None, send.name, name="s", cron="@daily", arguments={"address": "a"})
 
-        assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, queue)
-        assert (row.priority, row.max_attempts) == ((None, None) if is_declared else (5, 7))
+        assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, "")
+        assert (row.priority, row.max_attempts) == (None, None)
         with pytest.raises(UnknownJob):
             put_schedule(None, "tests.sendd", name="s", cron="@daily")
 

@@ -72,7 +72,6 @@ def main() -> int:
     os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
     django.setup()
     from tests.combinations.run import copy_package
-    from tests.suite_settings import ORIGINAL
 
     from .comparison import compare_effects
     from .effects import SCENARIOS
@@ -80,8 +79,6 @@ def main() -> int:
     options = parse_options([*SCENARIOS, *STORMS])
     folder = Path(tempfile.mkdtemp(prefix="pgjobs-kills-"))
     copy_package(options, folder / "code")
-    if options.revision:
-        os.environ.update(ORIGINAL)
     scenarios = [name for name in options.only if name in SCENARIOS]
     storms = [name for name in options.only if name in STORMS and not options.revision]
     results = [compare_effects(scenarios, folder, folder / "code")]

@@ -39,7 +39,7 @@ def run_worker(worker: str) -> None:
         app.worker_main(["--quiet", "worker", *options])
     else:
         options = ["--skip-checks", "--concurrency=4", "--process-concurrency=1"]
-        execute_from_command_line(["manage.py", "pgjobs_worker", *options])
+        execute_from_command_line(["manage.py", "pgjobs_worker", "--queues=celery", *options])
 
 
 if __name__ == "__main__":

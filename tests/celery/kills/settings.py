@@ -6,15 +6,14 @@ from datetime import timedelta
 
 import environ
 
-from tests.suite_settings import base_settings
+from tests.suite_settings import known_settings
 
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
 INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_pgjobs"]
 DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
-PGJOBS = base_settings() | {
+PGJOBS = known_settings() | {
     "CELERY_APP": "tests.celery.kills.tasks.app",
-    "SERVE_CELERY_QUEUES": True,
     "LEASE_DURATION": timedelta(seconds=3),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),
     "REAPER_INTERVAL": timedelta(seconds=0.5),

@@ -447,7 +447,7 @@ def seven():
 
 
 def test_a_current_tenant_does_not_change_the_import(make, run, settings):
-    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.seven", "STRICT_SCHEDULES": True}
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.seven"}
     make("sum", args="[1]")
 
     run()

@@ -84,7 +84,7 @@ def _worker(celery_session_worker):
 @contextmanager
 def worker_in_process(app, **options):
     worker.setup_app_for_worker(app, worker.WORKER_LOGLEVEL, None)
-    command = [sys.executable, "-m", "django", "pgjobs_worker", "--maintain"]
+    command = [sys.executable, "-m", "django", "pgjobs_worker", "--maintain", "--queues=celery"]
     with (FOLDER / "worker.log").open("w") as log:
         process = subprocess.Popen([*command, "--process-concurrency=1"], stdout=log, stderr=log)
     try:
@@ -102,7 +102,7 @@ def worker_in_thread(app, **options):
     from django_pgjobs.embedded import run_worker_here
 
     worker.setup_app_for_worker(app, worker.WORKER_LOGLEVEL, None)
-    run_worker_here(concurrency=1)
+    run_worker_here(queues={"celery": 1}, concurrency=1)
     request_started.send(None)
     assert ping.delay().get(timeout=120, disable_sync_subtasks=False) == "pong"
     _set_task_join_will_block(False)

@@ -15,7 +15,6 @@ INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_
 DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
 PGJOBS = base_settings() | {
     "CELERY_APP": "tests.celery.suite.app.app",
-    "SERVE_CELERY_QUEUES": True,
     "TIMEOUT_GRACE": timedelta(seconds=1),
     "SHUTDOWN_TIMEOUT": timedelta(seconds=1),
 }

@@ -1,4 +1,4 @@
-"""With SERVE_CELERY_QUEUES off, pgjobs_worker only serves Celery's queues if they are listed."""
+"""pgjobs_worker only serves Celery's queues if they are listed."""
 
 from __future__ import annotations
 
@@ -17,12 +17,7 @@ from tests import factories
 
 from . import tasks
 
-pytestmark = pytest.mark.usefixtures("connection")
-
-
-@pytest.fixture(autouse=True)
-def _left(app, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "SERVE_CELERY_QUEUES": False}
+pytestmark = pytest.mark.usefixtures("connection", "app")
 
 
 def queues_left_by_worker(queues=None):
@@ -53,11 +48,10 @@ def test_tasks_are_left_in_any_queue_and_jobs_are_not(declare):
 
 
 @pytest.mark.slow
-def test_with_the_setting_on_no_queue_is_left(settings):
-    settings.PGJOBS = {**settings.PGJOBS, "SERVE_CELERY_QUEUES": True}
+def test_a_queue_that_is_listed_is_served():
     factories.pending_job(queue_name="celery")
 
-    assert queues_left_by_worker() == set()
+    assert queues_left_by_worker({"celery": 1}) == set()
 
 
 @pytest.mark.slow

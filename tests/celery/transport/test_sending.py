@@ -88,8 +88,8 @@ class TestMessages:
         assert [run.job.tenant_id for run in run_jobs()] == [7, 7]
 
     @pytest.mark.parametrize(("more", "language"), [({}, None), ({"KEEP_LANGUAGE": True}, "de")])
-    def test_the_recommended_defaults_leave_a_task_alone(self, settings, more, language):
-        settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "DEFAULTS": "0.4", **more}
+    def test_the_defaults_for_jobs_leave_a_task_alone(self, settings, more, language):
+        settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), **more}
         with translation.override("de"):
             tasks.add.delay(1, "two")
 

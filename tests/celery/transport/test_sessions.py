@@ -8,7 +8,6 @@ import sys
 import celery
 import pytest
 
-from django_pgjobs.conf.defaults import NEWEST
 from tests.celery.transport.workers import configure, events, start
 from tests.fixtures.workers import PATIENCE
 
@@ -49,7 +48,7 @@ def what_follows(query, **options):
 
 @pytest.mark.slow
 def test_a_child_reuses_a_session_only_as_good_as_new(start):
-    start(INCLUDE, DEFAULTS=NEWEST)
+    start(INCLUDE)
 
     for query, is_reused in QUERIES.items():
         assert what_follows(query) == (is_reused, True), query
@@ -58,27 +57,12 @@ def test_a_child_reuses_a_session_only_as_good_as_new(start):
 
 def test_conn_max_age_keeps_state_only_where_celery_respects_it(processes, start):
     processes.environment["CELERY_TEST_DATABASE"] = json.dumps({"CONN_MAX_AGE": 600})
-    start(INCLUDE, REUSE_CONNECTIONS=True)
+    start(INCLUDE)
 
     assert what_follows("SET search_path = tenant_7") == (True, celery.VERSION >= (5, 6))
 
 
-@pytest.mark.parametrize(
-    "chosen", [{"DEFAULTS": "0.13"}, {"DEFAULTS": "0.12", "REUSE_CONNECTIONS": True}], ids=str
-)
-def test_the_defaults_or_the_setting_turn_reuse_on(start, chosen):
-    start(INCLUDE, **chosen)
-
-    assert what_follows("SELECT 1") == (True, True)
-
-
 class TestWithoutReuse:
-    @pytest.mark.parametrize("version", [None, "0.4", "0.12"])
-    def test_older_defaults_connect_for_each_task(self, start, version):
-        start(INCLUDE, DEFAULTS=version)
-
-        assert what_follows("SELECT 1") == (False, True)
-
     def test_the_setting_turns_it_off(self, start):
         start(INCLUDE, REUSE_CONNECTIONS=False)
 

@@ -109,7 +109,7 @@ def atomic_step_takes_effect_once(history):
 
 
 def job_does_not_start_early(history):
-    """The delay is the earliest start. A replaced job keeps its time unless FULL_REPLACE applies a
+    """The delay is the earliest start. A replaced job keeps its time unless the call names a
     new one, and a debounced one runs after the debounce period of its last enqueue."""
     for life, *_ in history.jobs.values():
         if life.runs:
@@ -188,8 +188,7 @@ def cancellation_is_final(history):
 
 def _finished_unaware(history, life):
     return (
-        history.settings.get("EXACT_OUTCOMES")
-        and life.status == "completed"
+        life.status == "completed"
         and life.creator.kind.mode != "atomic"
         and not history.events("told", job=life.job, claim=life.runs[-1].claim)
         and not any(

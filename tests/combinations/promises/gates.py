@@ -39,8 +39,8 @@ def concurrency_limit_is_never_exceeded(history):
     """All workers and jobs share a limit, and it is never exceeded. Limits count jobs, not calls
     of a chunk handler."""
     for limit, runs in _runs_by_limit(history):
-        if "at_a_time" in limit:
-            yield from _overlaps(runs, limit["at_a_time"])
+        if "concurrency" in limit:
+            yield from _overlaps(runs, limit["concurrency"])
 
 
 def rate_limit_is_never_exceeded(history):

@@ -27,8 +27,7 @@ def erase_list(db, settings, monkeypatch):
     settings.PGJOBS = {}
     collect.enqueue(to=ANN, name="Ann Lee", customer="C10421")
 
-    def erase_list(text, *options, is_strict=False):
-        settings.PGJOBS = settings.PGJOBS | {"STRICT_ERASURE_LISTS": is_strict}
+    def erase_list(text, *options):
         monkeypatch.setattr("sys.stdin", io.StringIO(text.replace("@", ANN)))
         return answer("pgjobs_erase", "--text=-", *options)["jobs"]
 
@@ -103,11 +102,10 @@ def test_queued_mail_counts_for_its_recipient_alone(erase_list, settings):
     assert erase_list("Ann Lee\n@") == 3
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
-def test_a_line_passes_if_another_option_selects_its_jobs(erase_list, is_strict):
+def test_a_line_passes_if_another_option_selects_its_jobs(erase_list):
     collect.using(tags=["customer:1"]).enqueue(to=OTHERS, invited_by="Ann Lee")
 
-    assert erase_list("Ann Lee\n@", "--tag=customer:1", is_strict=is_strict) == 2
+    assert erase_list("Ann Lee\n@", "--tag=customer:1") == 2
 
 
 @pytest.mark.parametrize(
@@ -122,27 +120,23 @@ def test_a_line_passes_if_another_option_selects_its_jobs(erase_list, is_strict)
         "Q4-2026\nC10421",
     ],
 )
-@pytest.mark.parametrize("is_strict", [False, True])
-def test_only_a_strict_list_stops_at_any_line_that_adds_jobs(erase_list, text, is_strict):
+def test_a_list_stops_at_any_line_that_adds_jobs(erase_list, text):
     collect.enqueue(user=7, body=NOTICE, subject="Phone1 in Q4-2026")
-    options = []
 
-    if is_strict:
-        with pytest.raises(CommandError, match="Line 1"):
-            erase_list(text, is_strict=True)
-        options.append("--confirm-line=1")
+    with pytest.raises(CommandError, match="Line 1"):
+        erase_list(text)
 
-    assert erase_list(text, *options, is_strict=is_strict) == 2
+    assert erase_list(text, "--confirm-line=1") == 2
 
 
 @pytest.mark.parametrize(
     "text",
     ["Kunde\nAnn Lee\n@\n+1 202 555 0143", "C10421\nDE89 3704 0044 0532", "Ann Lee\nBob Roe"],
 )
-def test_a_strict_list_accepts_ids_idle_lines_and_names_alone(erase_list, text):
+def test_a_list_accepts_ids_idle_lines_and_names_alone(erase_list, text):
     collect.enqueue(name="Bob Roe", phone="+1 202 555 0143", iban="DE89 3704 0044 0532")
 
-    assert erase_list(text, is_strict=True) == 2
+    assert erase_list(text) == 2
 
 
 def test_a_confirmed_line_is_not_skipped(erase_list):

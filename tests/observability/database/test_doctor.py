@@ -248,18 +248,6 @@ def test_checks_can_be_skipped_and_the_output_is_text(connection):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [None, "0.7", "0.13", "0.14"])
-def test_the_newest_defaults_are_recommended_without_failing(connection, settings, version):
-    settings.PGJOBS = {"DEFAULTS": version}
-    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
-    out = io.StringIO()
-
-    call_command("pgjobs_doctor", "--skip=autovacuum,timeouts,connections", stdout=out)
-
-    assert ('"DEFAULTS": "0.14"' in out.getvalue()) == (version != "0.14")
-
-
-@pytest.mark.slow
 def test_two_phase_commit_is_recommended_on_citus_without_failing(connection):
     def mentions_the_remedy():
         out = io.StringIO()

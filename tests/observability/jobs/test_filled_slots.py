@@ -61,10 +61,9 @@ def test_a_late_queue_may_just_need_a_longer_target(connection, waiting):
 
 
 @pytest.mark.usefixtures("waiting", "declare")
-@pytest.mark.parametrize("is_isolated", [True, False])
-def test_the_setting_that_limits_commands_is_named(settings, is_isolated):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
-    command = schedule_command("check", cron="@daily")
+@pytest.mark.parametrize(("pool", "is_isolated"), [(None, True), ("threads", False)])
+def test_the_setting_that_limits_commands_is_named(pool, is_isolated):
+    command = schedule_command("check", cron="@daily", pool=pool)
 
     text = " ".join(reasons(factories.pending_job(job_name=command.name)))
 

@@ -26,11 +26,6 @@ def _four_slots(site):
     factories.LimitFactory(name="bank", at_a_time=2, per_period=100)
 
 
-@pytest.fixture
-def opted_in(settings):
-    settings.PGJOBS = {**settings.PGJOBS, "HOLDS_FAIL_HEALTH": False}
-
-
 def late(**fields):
     return factories.pending_job(scheduled_at=ago(), **fields)
 
@@ -90,7 +85,7 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("hold", HOLDS)
-def test_a_hold_is_no_problem_and_nor_is_what_waits_behind_it(site, opted_in, hold):
+def test_a_hold_is_no_problem_and_nor_is_what_waits_behind_it(site, hold):
     held = HOLDS[hold]()
     second = blocked("group 7/g", tenant_id=7)
     rows.line_up(site, "group 7/g", held, second)
@@ -102,7 +97,7 @@ def test_a_hold_is_no_problem_and_nor_is_what_waits_behind_it(site, opted_in, ho
 
 @pytest.mark.parametrize("tenant", [0, 8])
 @pytest.mark.parametrize("hold", HOLDS)
-def test_only_a_hold_with_an_end_excuses_the_jobs_of_others(site, opted_in, hold, tenant):
+def test_only_a_hold_with_an_end_excuses_the_jobs_of_others(site, hold, tenant):
     held = HOLDS[hold]()
     own = blocked(f"job {held.pk}", tenant_id=7)
     blocked(f"job {own.pk}", tenant_id=tenant)
@@ -115,7 +110,7 @@ def test_only_a_hold_with_an_end_excuses_the_jobs_of_others(site, opted_in, hold
 @pytest.mark.parametrize(
     ("hold", "name"), [("a paused tenant", "cap of 0"), ("a paused tenant at a limit", "'bank'")]
 )
-def test_a_payout_that_waits_for_a_paused_customer_names_the_hold(site, opted_in, hold, name):
+def test_a_payout_that_waits_for_a_paused_customer_names_the_hold(site, hold, name):
     behind_cap(0, tenant=6)
     batch = rows.old_batch()
     ActiveJob.objects.filter(pk=HOLDS[hold]().pk).update(batch_id=batch.pk)
@@ -128,7 +123,7 @@ def test_a_payout_that_waits_for_a_paused_customer_names_the_hold(site, opted_in
 
 
 @pytest.mark.parametrize(("cap", "tree"), [(2, []), (0, [("blocked", [])])])
-def test_a_batch_that_advances_under_a_cap_is_no_problem(site, opted_in, cap, tree):
+def test_a_batch_that_advances_under_a_cap_is_no_problem(site, cap, tree):
     batch = rows.old_batch()
     ActiveJob.objects.filter(pk=behind_cap(cap).pk).update(batch_id=batch.pk)
     factories.CompletedJobFactory(batch_id=batch.pk)
@@ -137,7 +132,7 @@ def test_a_batch_that_advances_under_a_cap_is_no_problem(site, opted_in, cap, tr
     assert tree_of(site) == tree
 
 
-def test_a_hold_is_not_blamed_for_another_tenants_pending_job(site, opted_in):
+def test_a_hold_is_not_blamed_for_another_tenants_pending_job(site):
     behind_cap(0)
     blocked(f"job {factories.pending_job(tenant_id=8).pk}")
 
@@ -145,7 +140,7 @@ def test_a_hold_is_not_blamed_for_another_tenants_pending_job(site, opted_in):
 
 
 @pytest.mark.parametrize("hold", HOLDS)
-def test_without_opting_in_a_hold_is_a_problem(site, settings, hold):
+def test_the_setting_makes_a_hold_a_problem(site, settings, hold):
     settings.PGJOBS = {**settings.PGJOBS, "HOLDS_FAIL_HEALTH": True}
     HOLDS[hold]()
 
@@ -153,14 +148,14 @@ def test_without_opting_in_a_hold_is_a_problem(site, settings, hold):
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_other_pauses_and_backlogs_are_problems(site, opted_in, fault):
+def test_other_pauses_and_backlogs_are_problems(site, fault):
     FAULTS[fault]()
 
     assert [one.is_error for one in rows.problems_of(site)] == [True]
 
 
 @pytest.mark.parametrize("hold", HOLDS)
-def test_a_hold_hides_no_other_fault(site, opted_in, hold):
+def test_a_hold_hides_no_other_fault(site, hold):
     HOLDS[hold]()
     late(tenant_id=8, group_key="g")
     blocked("limit bank/tenant 8", tenant_id=8, queue_name="crm")
@@ -172,21 +167,21 @@ def test_a_hold_hides_no_other_fault(site, opted_in, hold):
 
 
 @pytest.mark.parametrize("hold", HOLDS)
-def test_jobs_that_expire_on_hold_are_a_problem(site, opted_in, hold):
+def test_jobs_that_expire_on_hold_are_a_problem(site, hold):
     held = HOLDS[hold]()
     rows.expired(tenant_id=held.tenant_id, queue_name=held.queue_name, job_name=held.job_name)
 
     assert tree_of(site) == [("expired_jobs", [])]
 
 
-def test_a_hung_job_of_a_capped_tenant_is_a_problem(site, opted_in):
+def test_a_hung_job_of_a_capped_tenant_is_a_problem(site):
     behind_override(concurrency=1)
     rows.hold_limit(site, OF_TENANT, running_for(tenant_id=7))
 
     assert tree_of(site) == [("long_running", [])]
 
 
-def test_a_job_that_a_capped_key_has_just_let_through_is_not_late(site, opted_in):
+def test_a_job_that_a_capped_key_has_just_let_through_is_not_late(site):
     behind_override(per_period=1)
     late(tenant_id=7, held_cost=1)
     assert tree_of(site) == []
@@ -196,7 +191,7 @@ def test_a_job_that_a_capped_key_has_just_let_through_is_not_late(site, opted_in
 
 
 @pytest.mark.parametrize(("tenant", "tree"), [(7, []), (8, [("blocked", [])])])
-def test_only_a_capped_tenants_groups_may_fall_behind(site, opted_in, tenant, tree):
+def test_only_a_capped_tenants_groups_may_fall_behind(site, tenant, tree):
     behind_cap(1)
     gate = f"group {tenant}/g"
     first = running_for(SECOND, tenant_id=tenant)
@@ -205,14 +200,14 @@ def test_only_a_capped_tenants_groups_may_fall_behind(site, opted_in, tenant, tr
     assert tree_of(site) == tree
 
 
-def test_a_pause_that_outlasts_its_end_is_a_problem(site, opted_in):
+def test_a_pause_that_outlasts_its_end_is_a_problem(site):
     in_paused_queue(ago(-HOUR))
     site.execute("UPDATE queue_config SET paused_until = now() - interval '2 min'")
 
     assert tree_of(site) == [("paused_queue", [])]
 
 
-def test_the_hold_of_a_move_is_a_problem(site, opted_in):
+def test_the_hold_of_a_move_is_a_problem(site):
     behind_cap(0)
     site.execute("INSERT INTO tenant_holds (tenant_id, had_config) VALUES (7, false)")
 
@@ -220,7 +215,7 @@ def test_the_hold_of_a_move_is_a_problem(site, opted_in):
 
 
 @pytest.mark.parametrize("fields", [{"group_key": "g"}, {"held_cost": 1}])
-def test_a_capped_keys_pending_job_hides_no_other_tenants(site, opted_in, fields):
+def test_a_capped_keys_pending_job_hides_no_other_tenants(site, fields):
     behind_override(per_period=1)
     late(tenant_id=7, held_cost=1)
     factories.pending_job(tenant_id=8, **fields)
@@ -230,7 +225,7 @@ def test_a_capped_keys_pending_job_hides_no_other_tenants(site, opted_in, fields
     assert tree_of(site) == [("late_queue", [])]
 
 
-def test_the_many_keys_of_paused_tenants_hide_no_other_tenants(site, opted_in, monkeypatch):
+def test_the_many_keys_of_paused_tenants_hide_no_other_tenants(site, monkeypatch):
     monkeypatch.setattr(lateness, "MAX_GATES_PER_KIND", 2)
     for tenant in (6, 7):
         LimitOverride.objects.create(gate=f"limit bank/tenant {tenant}", concurrency=0)

@@ -340,19 +340,9 @@ def test_the_command_says_what_cannot_be_read(connection, capsys):
     assert 'relation "job_workers" does not exist' in problem
 
 
-def test_the_command_exits_0_when_healthy(running, capsys, settings):
-    settings.PGJOBS = {"HEALTH_ALWAYS_EXITS": True}
-
-    with pytest.raises(SystemExit) as ended:
-        call_command("pgjobs_health")
-
-    assert ended.value.code == 0
-    assert json.loads(capsys.readouterr().out)["problems"] == []
-
-
-def test_the_command_returns_when_healthy_with_the_new_defaults(running, settings, capsys):
-    settings.PGJOBS = {"DEFAULTS": "0.4"}
-
+def test_the_command_returns_when_healthy(running, capsys):
     call_command("pgjobs_health")
 
-    assert json.loads(capsys.readouterr().out)["is_healthy"]
+    report = json.loads(capsys.readouterr().out)
+    assert report["is_healthy"]
+    assert report["problems"] == []
