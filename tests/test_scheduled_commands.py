@@ -165,7 +165,7 @@ def test_runs_overlap_only_on_request(options, expected):
     declared = schedule_command("check", every="1h", **options)
 
     (schedule,) = (one for one in registry.peek_schedules() if one.name == "manage.check")
-    assert (schedule.options.overlap, declared.definition.at_a_time) == expected
+    assert (schedule.options.overlap, declared.definition.concurrency) == expected
 
 
 @pytest.mark.parametrize("command", ["", "check 'open", None, ["check"]])

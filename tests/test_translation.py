@@ -142,8 +142,7 @@ def test_an_engine_without_a_progress_template_is_skipped(db, client, settings):
         ("en", {}, "Block jobs…"),
         ("de", {}, "Blockieren …"),
         ("fr", {}, "Block jobs…"),
-        ("fr", {"Open…": "Ouvrir…"}, "Ouvrir…"),
-        ("fr", {"Open…": "Ouvrir…", "Block jobs…": "Bloquer…"}, "Bloquer…"),
+        ("fr", {"Block jobs…": "Bloquer…"}, "Bloquer…"),
     ],
 )
 def test_a_breaker_offers_to_block_jobs_in_the_sites_words(

@@ -13,8 +13,9 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations, schedules
+from django_pgjobs.administration import operations
 from django_pgjobs.administration.filters import UnsuccessfulFilter
+from django_pgjobs.administration.operations import schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler

@@ -7,7 +7,11 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration.workers import drain_worker, resume_worker, run_jobs_of
+from django_pgjobs.administration.operations.workers import (
+    drain_worker,
+    resume_worker,
+    run_jobs_of,
+)
 from tests.acceptance.jobs import gated, quick
 from tests.fixtures.workers import state_of, wait_until
 

@@ -18,7 +18,7 @@ from django.urls import reverse
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.administration.targets import set_target
+from django_pgjobs.administration.operations.queues import set_target
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability.database import server_checks
 from tests.acceptance.jobs import bill, call_back, gated, quick

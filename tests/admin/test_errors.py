@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from django.test import override_settings
 
-from django_pgjobs.administration.mutes import mute
+from django_pgjobs.administration.operations.mutes import mute
 from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_health
 from tests import factories

@@ -15,11 +15,12 @@ from django.urls import reverse
 from django.utils import translation
 
 from django_pgjobs.admin.common import timeouts
-from django_pgjobs.administration import bulk, operations, schedules
+from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.access.audit import audit_origin, record
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
-from django_pgjobs.administration.rescheduling import reschedule
+from django_pgjobs.administration.operations import schedules
+from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
 from django_pgjobs.models import (
     ActiveJob,

@@ -5,29 +5,26 @@ from __future__ import annotations
 from datetime import timedelta
 
 from django_pgjobs import enqueue_batch
-from django_pgjobs.administration import (
-    bulk,
-    cloning,
-    enqueueing,
-    erasure,
-    limits,
-    moves,
-    mutes,
-    operations,
-    priorities,
-    probes,
-    rescheduling,
-    schedules,
-    targets,
-    workers,
-)
+from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import (
     batches,
+    breakers,
     cancellations,
+    cloning,
+    enqueueing,
+    erasure,
     limit_keys,
+    limits,
+    moves,
+    mutes,
+    priorities,
+    queues,
+    rescheduling,
+    schedules,
     steps,
     tenant_caps,
+    workers,
 )
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.states import JobStatus
@@ -128,7 +125,7 @@ ACTS = {
     ),
     "probe_breaker": lambda who: (
         factories.BreakerFactory(name="erp", state="open", retry_at=factories.server_now())
-        and probes.probe_breaker(who, "erp")
+        and breakers.probe_breaker(who, "erp")
     ),
     "override_key": lambda who: limit_keys.override_key(who, "bank", "7", "", concurrency=1),
     "set_cap": lambda who: tenant_caps.set_cap(who, 7, 1, ""),
@@ -149,10 +146,10 @@ ACTS = {
         who, factories.CronScheduleFactory(enabled=False).pk
     ),
     "run_schedule": lambda who: schedules.run_schedule(who, factories.CronScheduleFactory().pk),
-    "configure_queue": lambda who: targets.configure_queue(
+    "configure_queue": lambda who: queues.configure_queue(
         who, "email", "change queue", "", priority_aging=60
     ),
-    "set_target": lambda who: targets.set_target(who, "email", None),
+    "set_target": lambda who: queues.set_target(who, "email", None),
     "delete_schedule": lambda who: schedules.delete_schedule(
         who, factories.CronScheduleFactory().name
     ),

@@ -428,13 +428,6 @@ class Queue:
             # The test helpers retry without a backoff after a crash.
             job.status, job.due_at = "waiting", self.now + (BACKOFF if ending == "fail" else 0)
 
-    def cancel_successors(self, job):
-        """Finished work isn't repeated, even if its job is recorded as cancelled."""
-        for other in self.unfinished():
-            if other.predecessor == job.name:
-                other.is_spare = True
-                self.end(other, "cancelled")
-
     def complete(self, job):
         """Finished work stands, but a replace or a cancellation still reaches what follows."""
         if self.successor(job) and not job.declared.debounce:

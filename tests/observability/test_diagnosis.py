@@ -162,7 +162,7 @@ class TestWaiting:
 
 class TestBlocked:
     def test_a_full_concurrency_limit(self, deployment):
-        worker = Turns(deployment, registry_of(at_a_time=1))
+        worker = Turns(deployment, registry_of(concurrency=1))
         jobs = [noop.enqueue() for _ in range(3)]
         worker.begin()
 
@@ -172,7 +172,7 @@ class TestBlocked:
         assert has(line, f"#{jobs[2].id}", "1 job")
 
     def test_a_limit_of_zero(self, deployment):
-        worker = Turns(deployment, registry_of(at_a_time=1))
+        worker = Turns(deployment, registry_of(concurrency=1))
         worker.admission.prepare(deployment)
         Limit.objects.update(at_a_time_override=0)
         job = noop.enqueue()

@@ -58,9 +58,9 @@ def enqueue_in_vain(canary: str) -> None:
 
 def operate(canary: str) -> None:
     """Perform operator actions, and write schedules."""
-    from django_pgjobs.administration.erasure import Person, erase
     from django_pgjobs.administration.operations import cancel, pause, resume
-    from django_pgjobs.administration.schedules import put_schedule, run_schedule
+    from django_pgjobs.administration.operations.erasure import Person, erase
+    from django_pgjobs.administration.operations.schedules import put_schedule, run_schedule
     from django_pgjobs.models import ActiveJob
     from tests.app.jobs import echo
 
@@ -83,7 +83,7 @@ def enqueue_watched(canary: str) -> None:
 
 def forget(canary: str) -> None:
     """Erase everything that contains the canary."""
-    from django_pgjobs.administration.erasure import Person, erase
+    from django_pgjobs.administration.operations.erasure import Person, erase
 
     assert erase(None, Person(text=canary)).jobs > 100
 

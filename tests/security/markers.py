@@ -9,7 +9,7 @@ from datetime import timedelta
 from django_pgjobs import Breaker, JobContext, Limit, enqueue_batch, operations
 from django_pgjobs.administration.bulk import ask
 from django_pgjobs.administration.filters import ChosenJobs
-from django_pgjobs.administration.schedules import put_schedule
+from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.outbox import publish

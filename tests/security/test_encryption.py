@@ -16,8 +16,8 @@ from django.urls import reverse
 
 from django_pgjobs import Breaker, ChunkedJob, enqueue_many, get_job
 from django_pgjobs.administration.operations import cancel, redrive
+from django_pgjobs.administration.operations.schedules import put_schedule, run_schedule
 from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.administration.schedules import put_schedule, run_schedule
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt

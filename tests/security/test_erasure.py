@@ -16,11 +16,11 @@ from django_pgjobs.admin.jobs.actions import redrive_result
 from django_pgjobs.administration.access.audit import record
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.bulk import ask
-from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import erasure, pause, purge, redrive
+from django_pgjobs.administration.operations.erasure import Person, erase
+from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.administration.privacy import erasure_search
-from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.encryption import RESULT, encrypt_bytes
 from django_pgjobs.exceptions import OperationError

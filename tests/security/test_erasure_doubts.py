@@ -11,7 +11,7 @@ from pydantic import BaseModel, Field
 from django_pgjobs.administration.access.audit import record
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.operations import erasure
-from django_pgjobs.administration.schedules import put_schedule
+from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.operations import Person, erase

@@ -17,7 +17,7 @@ from django.core.management import CommandError, call_command
 
 from django_pgjobs import JobContext, get_job
 from django_pgjobs.administration.access.audit import record
-from django_pgjobs.administration.schedules import put_schedule
+from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry

@@ -17,7 +17,7 @@ from django.urls import reverse
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many
 from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule

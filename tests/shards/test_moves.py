@@ -22,8 +22,12 @@ from django_pgjobs.administration.operations import (
     redrive,
     tenant_moves,
 )
-from django_pgjobs.administration.schedules import pause_schedule, put_schedule, run_schedule
-from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.administration.operations.schedules import (
+    pause_schedule,
+    put_schedule,
+    run_schedule,
+)
+from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
 from django_pgjobs.models import (

@@ -14,11 +14,11 @@ from django.db import connections
 from prometheus_client import CollectorRegistry
 
 from django_pgjobs import get_job
-from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.operations import cancel, cancel_matching, pause
+from django_pgjobs.administration.operations.erasure import Person, erase
+from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.administration.privacy.sweeping import sweep
-from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.conf import get_shards
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, ShardUnavailable

@@ -12,7 +12,7 @@ from django.db import connections, transaction
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.administration.schedules import pause_schedule, put_schedule
+from django_pgjobs.administration.operations.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable

@@ -9,7 +9,7 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
-from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.exceptions import EnqueueError, OperationError
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.shards import on_shard

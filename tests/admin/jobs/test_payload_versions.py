@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import job
-from django_pgjobs.administration.cloning import clone
-from django_pgjobs.administration.schedules import run_schedule
+from django_pgjobs.administration.operations.cloning import clone
+from django_pgjobs.administration.operations.schedules import run_schedule
 from django_pgjobs.exceptions import InvalidHandler, OperationError
 from django_pgjobs.testing import run_jobs
 from tests import factories

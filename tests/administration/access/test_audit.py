@@ -14,20 +14,18 @@ from django.db import connections, transaction
 from django.urls import reverse
 
 from django_pgjobs import administration
-from django_pgjobs.administration import (
-    copies,
+from django_pgjobs.administration import copies, environment, operations
+from django_pgjobs.administration.access.audit import audit_origin, record
+from django_pgjobs.administration.operations import (
     enqueueing,
-    environment,
     erasure,
     limits,
     moves,
     mutes,
-    operations,
+    queues,
     rescheduling,
-    targets,
+    steps,
 )
-from django_pgjobs.administration.access.audit import audit_origin, record
-from django_pgjobs.administration.operations import steps
 from django_pgjobs.models import AuditEntry
 from tests import factories
 from tests.administration.actions import (
@@ -163,7 +161,7 @@ def test_an_entry_has_the_new_values(db):
 
     operations.pause(None, "email", until=FUTURE)
     operations.pause_job(None, noop, until=FUTURE)
-    targets.set_target(None, "email", 60)
+    queues.set_target(None, "email", 60)
     limits.override_limit(None, factories.LimitFactory().pk, "", concurrency=0, resume=True)
     rescheduling.reschedule(None, ids := [factories.pending_job().pk], at=FUTURE)
     moves.move(None, ids, job="tests.echo")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration import erasure
+from django_pgjobs.administration.operations import erasure
 from django_pgjobs.administration.privacy import reencryption
 from django_pgjobs.exceptions import OperationError
 

@@ -166,14 +166,6 @@ def test_a_throttled_redrive_starts_with_the_jobs_of_one_second(rate, size):
     assert next(parts).redriven == ids(jobs[:size])
 
 
-def test_with_a_batch_size_each_batch_has_its_own_result():
-    first, second = (factories.dead_job(attempt=1).id for _ in range(2))
-
-    parts = operations.redrive_matching(None, UnsuccessfulFilter(all=True), batch_size=1)
-
-    assert [part.redriven for part in parts] == [[first], [second]]
-
-
 def test_counting_changes_nothing(small_parts):
     for _ in range(7):
         factories.dead_job(job_name="a")
@@ -243,13 +235,6 @@ def test_matching_operations_run_without_being_iterated(small_parts):
     operations.redrive_matching(None, UnsuccessfulFilter(all=True))
 
     assert ids(ActiveJob.objects.order_by("id")) == ids(dead)
-
-
-def test_a_result_yields_itself_once():
-    done = Cancellation([1], [2], [3])
-
-    assert Cancellation.sum(done) == next(done) == done
-    assert next(done, None) is None
 
 
 def test_locked_jobs_are_tried_again_without_the_others():

@@ -11,7 +11,7 @@ from django.contrib.auth.models import User
 from django.db import connections, transaction
 
 from django_pgjobs import operations, signals
-from django_pgjobs.administration.inspections import start_inspection
+from django_pgjobs.administration.operations.inspections import start_inspection
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.inspections import encode_inspection, read_inspection
 from django_pgjobs.exceptions import OperationError, PermissionRequired

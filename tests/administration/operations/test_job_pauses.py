@@ -9,7 +9,7 @@ from django.contrib.auth.models import User
 from django.utils import timezone
 
 from django_pgjobs import Limit, enqueue_many, operations
-from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper

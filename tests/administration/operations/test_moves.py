@@ -12,9 +12,9 @@ from django.core.management import CommandError, call_command
 from django.db import transaction
 
 from django_pgjobs import Limit, enqueue_batch, get_job, operations
-from django_pgjobs.administration import bulk, moves, renaming
+from django_pgjobs.administration import bulk, renaming
 from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.operations import redrives
+from django_pgjobs.administration.operations import moves, redrives
 from django_pgjobs.administration.operations.forecasts import forecast_move
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.administration.priorities import prioritize
+from django_pgjobs.administration.operations.priorities import prioritize
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import run_jobs

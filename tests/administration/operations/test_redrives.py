@@ -178,10 +178,11 @@ class TestUniqueFor:
         assert operations.redrive(first).redriven == [first.id]
 
     def test_a_redriven_job_holds_the_key_against_later_batches_and_enqueues(
-        self, worker, monthly
+        self, worker, monthly, monkeypatch
     ):
+        monkeypatch.setattr("django_pgjobs.administration.operations.redrives.BATCH", 1)
         first, second = (dead(worker, monthly, employee=1) for _ in range(2))
-        parts = iter_redrives(None, operations.UnsuccessfulFilter(all=True), batch_size=1)
+        parts = iter_redrives(None, operations.UnsuccessfulFilter(all=True))
 
         assert next(parts).redriven == [first.id]
         worker.drain()
@@ -254,9 +255,6 @@ class TestReports:
 
         assert (total.dependents, total.skipped) == ([payment.id], [])
         assert AuditEntry.objects.get().details["ids"] == [approval.id, payment.id]
-
-    def test_a_result_can_be_created_without_dependents(self):
-        assert operations.Redrive([1], [2], [3]) == operations.Redrive([1], [], [2], [3])
 
 
 class TestCancellingADependent:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from django_pgjobs import enqueue_batch
-from django_pgjobs.administration.rescheduling import reschedule
+from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import advance, run_jobs

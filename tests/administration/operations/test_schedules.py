@@ -14,7 +14,7 @@ from django_pgjobs.administration.cron.schedule_warnings import (
     list_schedule_warnings,
 )
 from django_pgjobs.administration.operations import redrives
-from django_pgjobs.administration.schedules import (
+from django_pgjobs.administration.operations.schedules import (
     pause_schedule,
     put_schedule,
     resume_schedule,

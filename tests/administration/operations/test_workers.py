@@ -8,7 +8,11 @@ import pytest
 from django.contrib.auth.models import User
 from django.db import connection
 
-from django_pgjobs.administration.workers import drain_worker, resume_worker, run_jobs_of
+from django_pgjobs.administration.operations.workers import (
+    drain_worker,
+    resume_worker,
+    run_jobs_of,
+)
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, JobWorker

@@ -13,7 +13,7 @@ from celery import Celery
 from django.core.management.base import CommandError
 
 from django_pgjobs import operations
-from django_pgjobs.administration.cloning import clone
+from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry

@@ -16,7 +16,7 @@ from kombu import serialization
 from kombu.utils import json
 
 from django_pgjobs import operations
-from django_pgjobs.administration import erasure
+from django_pgjobs.administration.operations import erasure
 from django_pgjobs.administration.operations.cancellations import cancel_with_cause
 from django_pgjobs.administration.privacy.erased_tasks import task_outline
 from django_pgjobs.administration.privacy.erasure_search import Search

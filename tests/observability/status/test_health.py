@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from django.core.management import call_command
 
-from django_pgjobs.administration.targets import set_target
+from django_pgjobs.administration.operations.queues import set_target
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.maintenance.inspector import Inspector

@@ -10,8 +10,8 @@ from django.core.management import call_command
 from django.db import connections
 
 from django_pgjobs import operations
-from django_pgjobs.administration.mutes import mute, unmute
 from django_pgjobs.administration.operations import pause_job
+from django_pgjobs.administration.operations.mutes import mute, unmute
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerprint_error
 from django_pgjobs.models import ActiveJob
