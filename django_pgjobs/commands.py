@@ -20,7 +20,6 @@ from django.core import management
 from django.core.management import BaseCommand, CommandError
 
 from . import Job, JobContext, job
-from .conf import get_settings
 from .definitions.definition import IMPLIED_LIMITS
 from .exceptions import DuplicateJobName, InvalidHandler
 
@@ -113,11 +112,9 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
                     failure = CommandError(f"{words[0]} exited with {how}")
                     # Keep the traceback of the exit, because errors are grouped by their frames.
                     raise failure.with_traceback(error.__traceback__) from error
-                # The command has succeeded. With EXACT_OUTCOMES, the worker has to see that exit
-                # too, to check whether it rolled back a transaction. Otherwise the exit ends here,
-                # unless it may be the bare SystemExit with which the worker stops a job.
-                if get_settings().exact_outcomes or (context.is_stopping and code is None):
-                    raise
+                # The command has succeeded, but the worker has to see that exit too, to check
+                # whether it rolled back a transaction.
+                raise
 
     return run_command
 

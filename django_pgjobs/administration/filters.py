@@ -7,18 +7,16 @@ the matching ids in batches, so that no statement has to read a whole table.
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Iterator, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, Literal, Self, SupportsIndex, TypeAlias
+from typing import Any, Final, Literal, NoReturn, Self, SupportsIndex, TypeAlias
 
 from django.db.models import Model
 from django.utils import timezone
 
 from ..adapters.pickles import unpickled_with_defaults
-from ..conf import get_settings
 from ..definitions.arguments.attributes import ADDED_FIELD, constructor_inputs
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
@@ -62,7 +60,7 @@ class ChosenJobs:
 
 
 class _Filter:
-    """A base class that reports ``tenant=None`` or ``batch=None``, which is probably a mistake.
+    """A base class that refuses ``tenant=None`` and ``batch=None``.
 
     The pk of a deleted object is None, and would select all jobs. The check is in ``__new__``,
     because ``__post_init__`` can't tell an explicit None from an omitted value.
@@ -71,13 +69,13 @@ class _Filter:
     __slots__ = ()
 
     def __new__(cls, *_args: Any, **values: Any) -> Self:
-        # Don't report a call that passes every field. It makes a copy of a filter, as replace()
+        # Don't refuse a call that passes every field. It makes a copy of a filter, as replace()
         # does, or unpickling, or decoding a job's argument.
         is_copy = all(filter_field.name in values for filter_field in fields(UnfinishedFilter))
         for name in ("tenant", "batch"):
             is_explicit_none = name in values and values[name] is None
             if is_explicit_none and not is_copy:
-                report_none(name, stacklevel=2)
+                refuse_none(name)
         return super().__new__(cls)
 
 
@@ -93,11 +91,10 @@ class UnfinishedFilter(_Filter):
         status: a stored status value, such as ``pending``.
         since: enqueued at or after this aware datetime.
         until: enqueued before this aware datetime.
-        all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
+        all: allows a filter without other values, which an irreversible action otherwise refuses.
 
     Raises:
-        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch`` while
-            ``REFUSE_NONE_FILTERS`` is on.
+        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch``.
     """
 
     job: str | None = None
@@ -149,11 +146,10 @@ class UnsuccessfulFilter(_Filter):
         fault: ``site`` leaves out the webhooks that failed because of a customer's receiver.
         since: finished at or after this aware datetime.
         until: finished before this aware datetime.
-        all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
+        all: allows a filter without other values, which an irreversible action otherwise refuses.
 
     Raises:
-        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch`` while
-            ``REFUSE_NONE_FILTERS`` is on.
+        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch``.
     """
 
     status: str = JobStatus.DEAD.value
@@ -214,9 +210,9 @@ def require_selection(wanted: JobFilter) -> None:
     """Refuse a filter whose values are all missing, as after an unset variable or a blank form.
 
     Raises:
-        OperationError: the filter is empty, and ``PGJOBS["REQUIRE_SELECTION"]`` is on.
+        OperationError: the filter is empty.
     """
-    if not get_settings().require_selection or isinstance(wanted, ChosenJobs) or wanted.all:
+    if isinstance(wanted, ChosenJobs) or wanted.all:
         return
     # A filter for finished jobs always has a status.
     ignored = {"all", "status"} if isinstance(wanted, UnsuccessfulFilter) else {"all"}
@@ -228,22 +224,11 @@ def require_selection(wanted: JobFilter) -> None:
         )
 
 
-def report_none(name: str, *, stacklevel: int) -> None:
-    """Refuse an id that was passed as None, or warn the code at the caller's ``stacklevel``.
-
-    Raises:
-        OperationError: ``PGJOBS["REFUSE_NONE_FILTERS"]`` is on.
-    """
-    message = (
+def refuse_none(name: str) -> NoReturn:
+    """Raise OperationError for an id that was passed as None."""
+    raise OperationError(
         f"{name} is None, as the pk of a deleted object is. Pass an id, or leave {name} out to "
         f"select every {name}."
-    )
-    if get_settings().refuse_none_filters:
-        raise OperationError(message)
-    warnings.warn(
-        f"{message} None selects every {name} too, unless PGJOBS['REFUSE_NONE_FILTERS'] is on.",
-        RuntimeWarning,
-        stacklevel=stacklevel + 1,
     )
 
 

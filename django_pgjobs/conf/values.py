@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
+from ..parsing import short_repr
 from ..parsing.suggestions import suggest
-from .defaults import versioned_defaults
 from .reading import read_settings
 from .validation import (
     LONGEST_DURATION,
@@ -48,12 +48,8 @@ _DEFAULT_HEARTBEAT: Final = _Default(seconds=15)
 class PgJobsSettings:
     """The validated PGJOBS setting. An invalid value raises ``ImproperlyConfigured``."""
 
-    #: Version whose recommended values replace the defaults of other settings.
-    defaults: str | None = None
     #: Alias of the database that holds the job tables.
     database: str = "default"
-    #: Whether ``PgJobsRouter`` sends a running job's reads to the database that takes the writes.
-    read_from_primary: bool = True
     #: Additional databases with the job tables, by alias, and which jobs each one gets.
     shards: Mapping[str, Mapping[str, Any]] | None = None
     #: Dotted path of a function that returns the alias of a tenant's shard.
@@ -68,35 +64,9 @@ class PgJobsSettings:
     default_queue: str = "default"
     #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
     default_max_attempts: int = 25
-    #: Timeout for jobs that declare neither ``timeout`` nor ``progress_timeout``. None means no
-    #: limit. A job opts out with ``timeout=False``.
+    #: Timeout for jobs that declare neither ``timeout`` nor ``progress_timeout``. It counts from
+    #: the latest progress. None means no limit. A job opts out with ``timeout=False``.
     default_timeout: timedelta | None = timedelta(hours=1)
-    #: Whether ``DEFAULT_TIMEOUT`` counts from a job's latest progress instead of from its start.
-    progress_extends_timeout: bool = True
-    #: Whether a job that has failed may be retried after its ``expires`` time.
-    retry_after_expiry: bool = False
-    #: Whether ``sys.exit(0)`` completes a job, as does a return without having seen a
-    #: cancellation, and whether reading a result that wasn't stored raises instead of giving None.
-    exact_outcomes: bool = True
-    #: Whether a failed chunk is split to find its bad job, a circuit breaker also opens after slow
-    #: failures and probes a long outage less often, and email has a breaker.
-    isolate_failures: bool = True
-    #: Whether a workflow is dead if a replay returns without reaching an unfinished step, and a
-    #: step with ``max_attempts=1`` runs at most once.
-    strict_steps: bool = True
-    #: Whether the runs of a schedule without ``overlap`` wait for each other, a scheduled time
-    #: gives a failing run an extra try, and ``put_schedule()`` must name the current tenant.
-    strict_schedules: bool = True
-    #: Whether ``replace=True`` also stops the old job's steps, cancels its children, keeps its
-    #: dependencies, and applies an explicit ``at``, ``delay`` or ``expires``.
-    full_replace: bool = True
-    #: Whether a running unique job can enqueue its next run, with a delay or other arguments.
-    unique_next_run: bool = True
-    #: Whether choices and entered arguments arrive as their annotated types, an object that would
-    #: arrive changed is refused, and a job whose argument stays invalid ends up dead.
-    exact_types: bool = True
-    #: Whether ``pgjobs_enqueue()`` takes the options that a call omits from the job's declaration.
-    sql_declared_options: bool = True
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
     default_quota_weight: int = 10
     #: Maximum delay before the first retry. It doubles with each further failure.
@@ -119,21 +89,6 @@ class PgJobsSettings:
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
     encrypt: bool = False
-    #: Whether a job with encrypted arguments also encrypts its result, output, cursor and log.
-    encrypt_results: bool = True
-    #: Whether a job gets the tags of the job that enqueues it, so that an erasure finds both.
-    inherit_tags: bool = True
-    #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
-    require_selection: bool = True
-    #: Whether a filter refuses an explicit None for its tenant or batch, instead of warning and
-    #: selecting them all.
-    refuse_none_filters: bool = True
-    #: Whether a query that filters ``payload`` by an encrypted argument raises ``OperationError``,
-    #: instead of warning and leaving those jobs out.
-    refuse_encrypted_filters: bool = True
-    #: Whether ``pgjobs_erase`` stops at any line in a list of addresses or ids that is neither, if
-    #: that line alone selects jobs and has not been confirmed.
-    strict_erasure_lists: bool = True
     #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
     require_grants: bool = True
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
@@ -141,20 +96,9 @@ class PgJobsSettings:
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
-    #: Whether a saturated worker makes room for job names other than those that fill its slots.
-    fair_names: bool = True
-    #: Whether jobs without a tenant keep a share among any number of tenants, and queue weights
-    #: divide slots instead of jobs.
-    protect_shares: bool = True
-    #: Whether ``--until-empty`` waits for a rate limit that has room within a minute.
-    wait_for_rate_limits: bool = True
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs, and
     #: gives scheduled commands as many processes of their own, but at least four.
     process_concurrency: int | None = None
-    #: Whether each run of a scheduled management command gets a fresh child process.
-    isolate_commands: bool = True
-    #: Whether a container's CPU limit, rounded up, caps the default number of processes.
-    follow_cpu_limit: bool = True
     #: Whether default pool sizes shrink to fit the container's memory limit, or the machine's
     #: memory: one thread for each 160 MB, up to the usual ten.
     follow_memory_limit: bool = True
@@ -203,7 +147,6 @@ class PgJobsSettings:
     session_pooling: bool = False
     #: Whether a busy worker resets and reuses its handlers' database sessions when
     #: ``CONN_MAX_AGE`` is 0. If False, each job opens a new connection.
-    #: ``celery worker`` does so only with ``DEFAULTS`` of 0.13 or later, or if you set this.
     reuse_connections: bool = True
     #: Whether a handler's queries start with ``/* pgjobs job=42 */``, for ``pg_stat_activity`` and
     #: the server log. Skipped on databases with ``prepare_threshold`` in ``OPTIONS``, where each
@@ -237,15 +180,11 @@ class PgJobsSettings:
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
     #: The default ``MAX_EVENT_AGE`` of webhook targets. None means no limit.
     webhook_max_event_age: timedelta | None = timedelta(days=3)
-    #: Whether each webhook URL has a circuit breaker, so that it can't stop others on its host.
-    webhook_breaker_per_url: bool = True
     #: Dotted path of the Celery app whose tasks run as jobs, if it isn't found automatically. With
     #: ``CELERY_QUEUES``, it is instead the app whose broker gets their jobs.
     celery_app: str | None = None
     #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()
-    #: Whether ``pgjobs_worker`` without ``--queues`` also serves the queues of Celery tasks.
-    serve_celery_queues: bool = False
     #: Names of limits that are slow on purpose. Jobs that wait for one of them longer than their
     #: queue's target are not reported as a problem, unless the limit is 0 or held by a hung job.
     slow_limits: tuple[str, ...] = ()
@@ -257,8 +196,6 @@ class PgJobsSettings:
     #: Whether jobs that are late because of a deliberate hold fail the health check: a pause or
     #: cap for one tenant or key, or a pause with an end time.
     holds_fail_health: bool = False
-    #: Whether ``call_command("pgjobs_health")`` raises ``SystemExit(0)`` instead of returning.
-    health_always_exits: bool = False
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
     #: run an old one. Use the same value in all processes: an error is muted for one release.
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,
@@ -271,9 +208,6 @@ class PgJobsSettings:
     tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
     current_tenant: str | None = None
-    #: Whether a job that specifies no tenant gets that of the job that enqueues it, and a batch's
-    #: callback that of the batch's jobs.
-    inherit_tenant: bool = True
     #: How many days ahead history partitions are created.
     partitions_ahead: int = 7
     #: Whether the maintenance process creates and drops partitions and rebuilds indexes. None
@@ -306,8 +240,6 @@ class PgJobsSettings:
         "*signer*",
         "*signing*",
     )
-    #: Whether a call that sends more than ten messages, as ``send_mass_mail()`` may, is bulk mail.
-    detect_bulk_email: bool = True
     #: Addresses that get an email when a problem begins and when it ends.
     alert_emails: tuple[str, ...] = ()
     #: Whether alerts go to ``ADMINS`` if there is no other channel, unless ``DEBUG`` is on.
@@ -374,13 +306,26 @@ class PgJobsSettings:
         if not isinstance(mapping, Mapping):
             raise ImproperlyConfigured(f"PGJOBS must be a dict, not {mapping!r}.")
         field_names = {field.name.upper(): field.name for field in dataclasses.fields(cls)}
-        for key in mapping:
-            if key not in field_names:
+        for key, value in mapping.items():
+            if key == "DEFAULTS":
+                _check_former_defaults(value)
+            elif key not in field_names:
+                hint = suggest(str(key).upper(), sorted(field_names))
                 raise ImproperlyConfigured(
-                    f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(field_names))}"
+                    f"Unknown PGJOBS key {key!r}. {hint} If you have just upgraded, see the "
+                    "changelog."
                 )
-        configured = read_settings(dataclasses.fields(cls), mapping)
-        return cls(**{**versioned_defaults(configured.get("defaults")), **configured})
+        return cls(**read_settings(dataclasses.fields(cls), mapping))
+
+
+def _check_former_defaults(version: object) -> None:
+    """Accept only the ``DEFAULTS`` that a site needs to deploy from 0.14.4, and to roll back."""
+    if not (isinstance(version, str) and version.strip() == "0.14"):
+        raise ImproperlyConfigured(
+            f"PGJOBS['DEFAULTS'] is {short_repr(version)}, but the values of '0.14' are the only "
+            "defaults. Deploy django-pgjobs 0.14.4 with 'DEFAULTS': '0.14' first, as the "
+            "changelog's upgrade step for 0.15 describes. On a new site, delete the key."
+        )
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:

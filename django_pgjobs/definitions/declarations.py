@@ -31,14 +31,7 @@ def list_declarations(definitions: Iterable[JobDefinition]) -> list[Declaration]
 
 
 def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
-    """Return the row for one job name.
-
-    Without ``SQL_DECLARED_OPTIONS``, it only says whether the job must start at most once.
-    """
-    settings = get_settings()
-    attempts = _max_attempts(definition)
-    if not settings.sql_declared_options:
-        return Declaration(job_name=name, max_attempts=1 if attempts == 1 else None)
+    """Return the row for one job name."""
     # Store no unique key for two kinds of jobs. With a key, the waiting job of a debounced
     # definition would swallow the newer arguments. And SQL doesn't know the names of a Django
     # task's arguments, so all its jobs would get one key.
@@ -51,9 +44,9 @@ def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
         unique_for = f"{definition.unique_for.total_seconds():f} s"
     return Declaration(
         job_name=name,
-        queue_name=definition.queue or settings.default_queue,
+        queue_name=definition.queue or get_settings().default_queue,
         priority=definition.priority,
-        max_attempts=attempts,
+        max_attempts=_max_attempts(definition),
         payload_version=definition.payload_version,
         unique_for=unique_for,
         unique_by=unique_by,

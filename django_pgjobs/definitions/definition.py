@@ -209,7 +209,7 @@ class JobDefinition:
     @property
     def progress_extends_timeout(self) -> bool:
         """Whether ``effective_timeout`` counts from the job's latest progress."""
-        return self._takes_default_timeout and get_settings().progress_extends_timeout
+        return self._takes_default_timeout
 
     @property
     def is_command(self) -> bool:
@@ -228,7 +228,7 @@ class JobDefinition:
     @property
     def needs_fresh_process(self) -> bool:
         """Whether this is a scheduled command that gets a child process for each run."""
-        return self.is_command and self.pool != THREADS and get_settings().isolate_commands
+        return self.is_command and self.pool != THREADS
 
     @property
     def takes_context(self) -> bool:

@@ -65,7 +65,7 @@ def count_spare_threads(
         pools: The sizes of Django's connection pools.
         is_default: Whether the worker has the default concurrency.
     """
-    if not (settings.fair_names and is_default):
+    if not is_default:
         return 0
     smallest = min(pools, default=inf)
     if smallest >= settings.concurrency + _SPARE_THREADS + settings.async_threads:

@@ -110,7 +110,7 @@ _email_job: Final = partial(
     backoff=Backoff(base=timedelta(seconds=2), cap=timedelta(hours=1)),
     timeout=timedelta(minutes=15),
     discard_on=MessageRejected,
-    breaker=_BREAKER if get_settings().isolate_failures else None,
+    breaker=_BREAKER,
     encrypt=True if get_settings().encryption_keys else None,
     redact=["content"],
     large_payload=True,

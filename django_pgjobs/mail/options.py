@@ -46,7 +46,7 @@ def may_need_priority() -> bool:
     It doesn't if workers take turns between job names, because bulk mail has its own name.
     """
     conf = get_settings()
-    names_take_turns = conf.fair_names and conf.concurrency != 1
+    names_take_turns = conf.concurrency != 1
     return bool((conf.email_options or {}).get("limits")) and not names_take_turns
 
 
@@ -61,7 +61,7 @@ def choose_options(
     """
     conf = get_settings()
     message_options = _merge(_block_options.get({}), getattr(message, "pgjobs_options", {}))
-    is_bulk = message_options.pop("bulk", is_one_of_many and conf.detect_bulk_email)
+    is_bulk = message_options.pop("bulk", is_one_of_many)
     site_options = {"queue": conf.email_queue, **(conf.email_options or {})}
     site_options.pop("bulk_limits", None)
     site_options.pop("limits", None)

@@ -24,7 +24,7 @@ from ..administration.operations.erasure import Person, find_matches, find_selec
 from ..administration.privacy.addressees import find_addressees
 from ..administration.privacy.task_search import CELERY_RESULT
 from ..administration.privacy.texts import EMAIL_ADDRESS, Subject
-from ..conf import first_shard, get_settings
+from ..conf import first_shard
 from ..shards import on_shard
 from .erasure_list import ErasureList, refuse_columns
 
@@ -159,12 +159,10 @@ def _find_non_addresses(erasure_list: ErasureList) -> list[int]:
 
 
 def _find_non_ids(erasure_list: ErasureList) -> list[int]:
-    """With ``STRICT_ERASURE_LISTS``, return the lines that are neither an address nor an id.
+    """Return the lines that are neither an address nor an id.
 
     In a list with email addresses, only a long id, such as a phone number, counts as one.
     """
-    if not get_settings().strict_erasure_lists:
-        return []
     if any(_is_address(person.text or "") for person in erasure_list.entries.values()):
         return _find_unlike(erasure_list, lambda text: _is_address(text) or _is_long_id(text))
     return _find_unlike(erasure_list, _is_id)

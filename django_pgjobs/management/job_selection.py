@@ -27,7 +27,7 @@ from ..administration.filters import (
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
-    report_none,
+    refuse_none,
 )
 from ..administration.operations import count_matching
 from ..administration.operations.forecasts import Batches
@@ -292,12 +292,11 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
 
 def check_tenant_keyword(options: dict[str, Any]) -> None:
-    """Refuse or warn of ``call_command(…, tenant=None)``. Call it directly from ``execute``."""
+    """Refuse ``call_command(…, tenant=None)``, which would select every tenant."""
     # Without the option, its value is an empty list.
     if options.get("tenant", []) is None:
         try:
-            # Points at the caller of call_command().
-            report_none("tenant", stacklevel=4)
+            refuse_none("tenant")
         except OperationError as error:
             raise CommandError(str(error)) from None
 

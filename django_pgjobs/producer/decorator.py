@@ -204,7 +204,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         catch_up: what to do about missed runs: ``"skip"``, ``"catch_up"`` or ``"collapse"``.
         catch_up_limit: the most missed runs to catch up on.
         overlap: what to do when the previous run is unfinished: ``"allow"``, ``"skip"`` or
-            ``"queue_one"``. Without it, ``STRICT_SCHEDULES`` makes the runs wait for each other.
+            ``"queue_one"``. Without it, the runs wait for each other.
         jitter: delay each run by up to this long, to spread the load.
         expires: cancel a run that hasn't started this long after it became due.
 

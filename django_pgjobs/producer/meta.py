@@ -64,11 +64,7 @@ def encode_meta(
         # A child with a key is "shared": later enqueues may get it as their duplicate, so that it
         # does other people's work too. The key of a next run or of a foreign task doesn't count.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
-        inherited = (
-            _tag_entries(parent, options.tags, is_shared=bool(is_shared))
-            if conf.inherit_tags
-            else {}
-        )
+        inherited = _tag_entries(parent, options.tags, is_shared=bool(is_shared))
         entries = {**entries, **_lineage(parent), **inherited}
     # KEEP_LANGUAGE may also be "jobs", which leaves out the tasks of other frameworks.
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)

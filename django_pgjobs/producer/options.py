@@ -105,8 +105,8 @@ class EnqueueOptions:
             names, or else to the result of ``PGJOBS["CURRENT_TENANT"]``.
         idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
-        replace: if the job with the same key has not started, it gets these arguments. With
-            ``PGJOBS["FULL_REPLACE"]``, it also gets the time and expiry that you pass.
+        replace: if the job with the same key has not started, it gets these arguments, and the
+            time and expiry that you pass.
         if_started: what ``replace`` does if that job has started: ``"enqueue"`` another one (the
             default), ``"skip"`` this one, or ``"raise"`` JobAlreadyStarted.
         if_missing: what ``replace`` does if no unfinished job has the key: ``"enqueue"`` one (the

@@ -53,26 +53,20 @@ def choose_tenant(
     return tenant
 
 
-def default_tenant(*, always_inherits: bool = False) -> int:
-    """Return the current tenant, or else the running job's if that is inherited, or else 0.
-
-    A Celery task ``always_inherits``, because a chain can't name its tenant.
-    """
-    conf = get_settings()
-    if tenant := current_tenant(conf.current_tenant):
+def default_tenant() -> int:
+    """Return the current tenant, or else the running job's, or else 0."""
+    if tenant := current_tenant(get_settings().current_tenant):
         return tenant
-    parent = running_job() if always_inherits or conf.inherit_tenant else None
+    parent = running_job()
     return 0 if parent is None else parent.tenant_id
 
 
 def with_members_tenant(members: Sequence[NewJob], callback: NewJob) -> NewJob:
-    """Give a batch's callback the tenant that all members have, if tenants are inherited.
+    """Give a batch's callback the tenant that all members have.
 
     Raises:
         PayloadNotStored: the storage for large arguments failed.
     """
-    if not get_settings().inherit_tenant:
-        return callback
     tenants = {member.tenant_id for member in members}
     if len(tenants) != 1:
         return callback

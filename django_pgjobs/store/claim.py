@@ -32,7 +32,7 @@ from .job_rows import ClaimedJob as ClaimedJob  # noqa: PLC0414
 #: How many tenants a small claim scans. More waiting tenants than this are called a crowd.
 CROWD: Final = 16
 
-#: With ``PROTECT_SHARES``, how many jobs without a tenant start for each job of a crowd.
+#: How many jobs without a tenant start for each job of a crowd.
 SITE_SHARE: Final = 1 / 8
 
 

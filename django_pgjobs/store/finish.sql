@@ -253,14 +253,13 @@ CROSS JOIN LATERAL (
 --
 -- ids  bigint[]
 --
--- A job whose cancellation was requested also counts if one of its followers or successors is locked: see
--- lock_followers and lock_successors.
+-- A job whose cancellation was requested also counts if one of its followers is locked: see lock_followers.
 --
 -- Returns `id` of each. Jobs that no longer exist are left out.
 -- Locks   the other rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH needed AS MATERIALIZED (
-    SELECT job.id, unnest(job.id || CASE WHEN job.cancel_requested THEN @followers_of(job) || @standing_by_for(job.id) END) AS row_id
+    SELECT job.id, unnest(job.id || CASE WHEN job.cancel_requested THEN @followers_of(job) END) AS row_id
     FROM jobs_active AS job
     WHERE job.id = ANY (%(ids)s::bigint[])
 ),

@@ -31,7 +31,5 @@ def report_left_behind(limited: list[LimitedJobs]) -> None:
     if not counts:
         return
     message = "jobs are left behind limits, until the next run: jobs=%s (%s)"
-    if seconds_until_room(limited) is not None:
-        message += ". To wait for a rate, set PGJOBS['WAIT_FOR_RATE_LIMITS'] = True."
     names = ", ".join(f"{name}: {jobs}" for name, jobs in counts.items())
     logger.warning(message, counts.total(), names)

@@ -173,10 +173,10 @@ class WorkerOptions:
         processes = self.process_concurrency or self.settings.process_concurrency
         commands = self.command_concurrency
         if not processes:
-            processes = available_cpus(follows_limit=self.settings.follow_cpu_limit)
+            processes = available_cpus()
             commands = commands or max(processes, COMMAND_CONCURRENCY)
         sizes = {THREADS: self.concurrency, ASYNC: self.async_concurrency, PROCESSES: processes}
-        if commands and self.settings.isolate_commands:
+        if commands:
             sizes[COMMANDS] = commands
         return sizes
 

@@ -12,10 +12,10 @@ from math import ceil
 from pathlib import Path
 
 
-def available_cpus(*, follows_limit: bool, root: Path = Path("/")) -> int:
+def available_cpus(root: Path = Path("/")) -> int:
     """Return how many CPUs this process may use. ``root`` contains ``proc`` and ``sys``."""
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    limits = map(_read_cpu_limit, _cgroups(root, "cpu")) if follows_limit else ()
+    limits = map(_read_cpu_limit, _cgroups(root, "cpu"))
     return min([cpus or 1, *filter(None, limits)])
 
 

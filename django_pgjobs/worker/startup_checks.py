@@ -21,7 +21,6 @@ from ..adapters.django import explain_changed_internals
 from ..adapters.versions import explain_untested
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
-from ..conf.defaults import NEWEST
 from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry, registry
@@ -84,7 +83,6 @@ class StartupChecks:
         for message in explain_changed_internals():
             logger.warning(message)
         if self.celery_tasks is None:
-            _mention_original_defaults()
             warn_of_patches()
             warn_of_small_pools(self.options, registry)
             _warn_of_shared_limits(self.options, registry)
@@ -121,17 +119,6 @@ class StartupChecks:
         # The answer is cached, so that no job has to wait for it.
         has_legacy_results(settings.database)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
-
-
-def _mention_original_defaults() -> None:
-    # Not a warning, because a site may keep these defaults for good.
-    if get_settings().defaults is None:
-        logger.info(
-            'PGJOBS has no "DEFAULTS", so the original defaults apply. Unless you set otherwise, '
-            "a failing job is dead after three attempts within seconds, and no job has a timeout. "
-            'Set "DEFAULTS": "%s" for the recommended values, which the settings reference lists.',
-            NEWEST,
-        )
 
 
 def _warn_of_unused_limits(default_pool: str) -> None:

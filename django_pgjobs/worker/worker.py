@@ -407,7 +407,7 @@ class Worker:
         # Count the jobs at limits before looking for pending ones. In the other order, a rate
         # limit could unblock a job between the two checks, and neither would see it.
         limited = database_worker.claimer.poller.count_limited()
-        rate_wait = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
+        rate_wait = seconds_until_room(limited)
         has_work_left = rate_wait is not None or database_worker.claimer.poller.has_work_left()
         with self._round_robin.changed:
             self._limited[database_worker] = limited

@@ -1,10 +1,9 @@
-"""What ``PGJOBS["DEFAULTS"]`` changes, and that nothing changes without it."""
+"""What a site gets without any setting."""
 
 from __future__ import annotations
 
 import logging
 import re
-from dataclasses import asdict
 from datetime import timedelta
 
 import pytest
@@ -12,9 +11,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connection
 from django.utils import translation
 
-from django_pgjobs import __version__, enqueue_batch, enqueue_many
+from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.conf import PgJobsSettings, get_settings
-from django_pgjobs.conf.defaults import NEWEST, is_at_least
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.retries import retry_duration
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -29,13 +27,6 @@ from tests.docs.blocks import DOCS
 from tests.store.calls import claim_jobs
 
 pytestmark = pytest.mark.quick
-
-RECOMMENDED = {"DEFAULTS": "0.4"}
-
-
-@pytest.fixture(autouse=True)
-def recommended(original_settings, settings):
-    settings.PGJOBS = RECOMMENDED
 
 
 @pytest.fixture
@@ -53,139 +44,53 @@ def nine():
 
 
 @pytest.mark.parametrize(
-    ("name", "original", "recommended_value"),
+    ("name", "default", "other"),
     [
-        ("default_max_attempts", 3, 25),
-        ("backoff_cap", timedelta(minutes=10), timedelta(hours=1)),
-        ("inherit_tenant", False, True),
-        ("keep_logs", "failed", "all"),
-        ("keep_language", False, "jobs"),
-        ("health_always_exits", True, False),
-        ("follow_cpu_limit", False, True),
+        ("default_max_attempts", 25, 3),
+        ("backoff_cap", timedelta(hours=1), timedelta(minutes=10)),
+        ("default_timeout", timedelta(hours=1), None),
+        ("shutdown_timeout", timedelta(seconds=15), timedelta(seconds=30)),
+        ("webhook_max_event_age", timedelta(days=3), None),
+        ("outage_tolerance", timedelta(minutes=5), None),
+        ("keep_logs", "all", "failed"),
+        ("keep_language", "jobs", False),
+        ("alert_admins", True, False),
+        ("require_grants", True, False),
+        ("holds_fail_health", False, True),
+        ("follow_memory_limit", True, False),
     ],
 )
-def test_a_default_changes_only_on_request_and_an_explicit_value_wins(
-    name, original, recommended_value
-):
+def test_a_default_needs_no_setting_and_an_explicit_value_wins(name, default, other):
     def read(mapping):
         return getattr(PgJobsSettings.from_mapping(mapping), name)
 
-    assert read({}) == read(RECOMMENDED | {name.upper(): original}) == original
-    assert read(RECOMMENDED) == read({name.upper(): recommended_value}) == recommended_value
+    assert read({}) == default
+    assert read({name.upper(): other}) == other
     # An environment variable that isn't set.
-    assert read(RECOMMENDED | {name.upper(): ""}) == recommended_value
+    assert read({name.upper(): ""}) == default
 
 
-SINCE_0_7 = {
-    "DEFAULT_TIMEOUT": timedelta(hours=1),
-    "PROGRESS_EXTENDS_TIMEOUT": True,
-    "SHUTDOWN_TIMEOUT": timedelta(seconds=15),
-    "EXACT_OUTCOMES": True,
-    "RETRY_AFTER_EXPIRY": False,
-    "FULL_REPLACE": True,
-    "UNIQUE_NEXT_RUN": True,
-    "SQL_DECLARED_OPTIONS": True,
-    "SERVE_CELERY_QUEUES": False,
-    "ENCRYPT_RESULTS": True,
-    "INHERIT_TAGS": True,
-    "REQUIRE_SELECTION": True,
-    "REQUIRE_GRANTS": True,
-    "FAIR_NAMES": True,
-}
+@pytest.mark.parametrize("version", ["0.14", "0.14\n"])
+def test_the_defaults_that_the_last_release_recommended_are_ignored(version):
+    assert PgJobsSettings.from_mapping({"DEFAULTS": version}) == PgJobsSettings.from_mapping({})
 
 
-def changes(before, after):
-    old, new = (asdict(PgJobsSettings.from_mapping(one)) for one in (before, after))
-    return {key.upper(): new[key] for key in new.keys() - {"defaults"} if new[key] != old[key]}
-
-
-def test_a_version_adds_to_the_previous_one_and_each_addition_can_be_undone():
-    older, newer = {"DEFAULTS": "0.4"}, {"DEFAULTS": "0.7"}
-
-    assert changes(older, newer) == SINCE_0_7
-    assert {
-        key: one for key, one in changes(newer, older).items() if not isinstance(one, bool)
-    } == {
-        "DEFAULT_TIMEOUT": None,
-        "SHUTDOWN_TIMEOUT": timedelta(seconds=30),
-    }
-    assert changes(older, newer | changes(newer, older)) == {}
-
-
-def test_0_8_adds_four_changes():
-    assert changes({"DEFAULTS": "0.7"}, {"DEFAULTS": "0.8"}) == {
-        "READ_FROM_PRIMARY": True,
-        "ISOLATE_COMMANDS": True,
-        "WEBHOOK_MAX_EVENT_AGE": timedelta(days=3),
-        "DETECT_BULK_EMAIL": True,
-    }
-
-
-def test_0_10_adds_three_changes():
-    assert changes({"DEFAULTS": "0.8"}, {"DEFAULTS": "0.10"}) == {
-        "STRICT_ERASURE_LISTS": True,
-        "EXACT_TYPES": True,
-        "WEBHOOK_BREAKER_PER_URL": True,
-    }
-
-
-def test_0_12_adds_four_changes():
-    assert changes({"DEFAULTS": "0.10"}, {"DEFAULTS": "0.12"}) == {
-        "REFUSE_NONE_FILTERS": True,
-        "FOLLOW_MEMORY_LIMIT": True,
-        "ALERT_ADMINS": True,
-        "HOLDS_FAIL_HEALTH": False,
-    }
-
-
-def test_0_13_adds_four_changes():
-    assert changes({"DEFAULTS": "0.12"}, {"DEFAULTS": "0.13"}) == {
-        "WAIT_FOR_RATE_LIMITS": True,
-        "PROTECT_SHARES": True,
-        "ISOLATE_FAILURES": True,
-        "REFUSE_ENCRYPTED_FILTERS": True,
-    }
-
-
-def test_0_14_adds_three_changes():
-    assert changes({"DEFAULTS": "0.13"}, {"DEFAULTS": "0.14"}) == {
-        "STRICT_STEPS": True,
-        "STRICT_SCHEDULES": True,
-        "OUTAGE_TOLERANCE": timedelta(minutes=5),
-    }
-
-
-@pytest.mark.parametrize(
-    ("version", "meaning"),
-    [("0.3", None), ("0.6", "0.4"), ("0.11", "0.10"), (__version__.rpartition(".")[0], NEWEST)],
-)
-def test_a_release_without_changes_means_the_one_before_it(version, meaning):
-    assert changes({"DEFAULTS": meaning}, {"DEFAULTS": version}) == {}
-
-
-def test_versions_compare_in_the_order_of_their_releases():
-    versions = [None, "0.4", "0.10", "0.12", NEWEST]
-
-    assert [one for one in versions if is_at_least(one, "0.10")] == ["0.10", "0.12", NEWEST]
-
-
-def test_the_reference_lists_exactly_what_the_newest_version_changes():
-    page = (DOCS / "reference/defaults.md").read_text()
-    keys = " ".join(re.findall(r"^\| (\[?`.+?) \|", page, re.MULTILINE))
-
-    assert set(re.findall("`(.+?)`", keys)) == set(changes({}, {"DEFAULTS": NEWEST}))
-
-
-@pytest.mark.parametrize("version", ["0.99", "latest", 0.4, True, {"MAX_ATTEMPTS": 3}])
-def test_an_unknown_version_names_the_known_ones(version):
-    with pytest.raises(ImproperlyConfigured, match=r"DEFAULTS.*'0\.4'"):
+@pytest.mark.parametrize("version", ["0.13", "0.15", "", None, 0.14, {"MAX_ATTEMPTS": 3}])
+def test_another_version_of_the_defaults_is_refused_with_its_upgrade_step(version):
+    with pytest.raises(ImproperlyConfigured, match=r"DEFAULTS.*0\.14\.4.*'0\.14'.*changelog"):
         PgJobsSettings.from_mapping({"DEFAULTS": version})
 
 
-def test_the_guide_says_how_long_retries_last(settings):
+@pytest.mark.parametrize("value", [True, False])
+@pytest.mark.parametrize("key", ["REQUIRE_SELECTION", "RETRY_AFTER_EXPIRY", "ENCRYPTION_KEY"])
+def test_an_unknown_key_is_refused_and_points_to_the_changelog(key, value):
+    with pytest.raises(ImproperlyConfigured, match=f"{key}.*changelog"):
+        PgJobsSettings.from_mapping({"DEFAULTS": "0.14", key: value})
+
+
+def test_the_guide_says_how_long_retries_last():
     guide = (DOCS / "guide/retries.md").read_text(encoding="utf-8")
     attempts, column = zip(*re.findall(r"(?m)^\| (\d+) \| (.+?) \|", guide), strict=True)
-    settings.PGJOBS = {"DEFAULTS": NEWEST}
 
     assert tuple(duration(retry_duration(None, int(one))) for one in attempts) == column
 
@@ -242,10 +147,9 @@ def test_a_completed_job_keeps_its_language_and_its_log(echo):
 @pytest.mark.parametrize(
     ("pgjobs", "options", "tenant"),
     [
-        (RECOMMENDED, {}, 7),
-        (RECOMMENDED, {"tenant": 0}, 0),
-        (RECOMMENDED | {"CURRENT_TENANT": f"{__name__}.nine"}, {}, 9),
-        ({}, {}, 0),
+        ({}, {}, 7),
+        ({}, {"tenant": 0}, 0),
+        ({"CURRENT_TENANT": f"{__name__}.nine"}, {}, 9),
     ],
 )
 def test_a_child_inherits_the_tenant(settings, declare, echo, *, pgjobs, options, tenant):
@@ -264,17 +168,10 @@ def test_a_child_inherits_the_tenant(settings, declare, echo, *, pgjobs, options
 
 
 @pytest.mark.parametrize(
-    ("pgjobs", "members", "options", "tenant"),
-    [
-        (RECOMMENDED, [7, 7], {}, 7),
-        (RECOMMENDED, [7, 8], {}, 0),
-        (RECOMMENDED, [], {}, 0),
-        (RECOMMENDED, [7], {"tenant": 0}, 0),
-        ({}, [7], {}, 0),
-    ],
+    ("members", "options", "tenant"),
+    [([7, 7], {}, 7), ([7, 8], {}, 0), ([], {}, 0), ([7], {"tenant": 0}, 0)],
 )
-def test_a_callback_inherits_the_tenant(settings, echo, *, pgjobs, members, options, tenant):
-    settings.PGJOBS = pgjobs
+def test_a_callback_inherits_the_tenant(echo, members, options, tenant):
     jobs = [echo.using(tenant=one).prepare(text=str(n)) for n, one in enumerate(members)]
 
     enqueue_batch(jobs, always=echo.using(**options).prepare(text="callback"))
@@ -287,7 +184,7 @@ def test_a_callback_that_inherits_can_read_its_encrypted_arguments(
     settings, declare, echo, length
 ):
     settings.STORAGES = {"jobs": {"BACKEND": "django.core.files.storage.InMemoryStorage"}}
-    settings.PGJOBS = RECOMMENDED | {"ENCRYPTION_KEYS": [new_key()], "PAYLOAD_STORAGE": "jobs"}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "PAYLOAD_STORAGE": "jobs"}
 
     @declare(name="report", encrypt=True)
     def report(context, *, text):

@@ -1,4 +1,4 @@
-"""Warn of calls of ``put_schedule()`` that are valid, but probably a mistake.
+"""Notice calls of ``put_schedule()`` that are probably a mistake.
 
 A call that leaves out the tenant can overwrite another customer's schedule with the same name. One
 with ``start_at=now()`` loses its first run, because that time has passed when the row is saved.
@@ -12,7 +12,6 @@ from typing import Final
 
 from django.conf import settings
 
-from ...conf import get_settings
 from ...definitions.schedules.declaration import Schedule, stored_expression
 from ...definitions.schedules.timetables import IntervalTimetable, read_timetable
 from ...exceptions import InvalidSchedule
@@ -24,26 +23,18 @@ _STACK_LEVEL: Final = 4
 
 
 def check_current_tenant(name: str) -> None:
-    """Warn if there is a current tenant. Called for a schedule that is saved without a tenant.
-
-    Raises:
-        InvalidSchedule: instead of the warning, if ``PGJOBS["STRICT_SCHEDULES"]`` is on.
-    """
+    """Refuse a schedule that is saved without a tenant, if there is a current tenant."""
     try:
         tenant = default_tenant()
     except Exception:
         # The project's function may work only in a request, and this may be a deploy script.
         return
-    if not tenant:
-        return
-    message = (
-        f"There is a current tenant, but schedule {name!r} names none, so it would replace the "
-        "schedule that another tenant saved with this name. Pass the tenant, or tenant=0 for a "
-        "schedule that belongs to none."
-    )
-    if get_settings().strict_schedules:
-        raise InvalidSchedule(message)
-    warnings.warn(message, RuntimeWarning, stacklevel=_STACK_LEVEL)
+    if tenant:
+        raise InvalidSchedule(
+            f"There is a current tenant, but schedule {name!r} names none, so it would replace "
+            "the schedule that another tenant saved with this name. Pass the tenant, or tenant=0 "
+            "for a schedule that belongs to none."
+        )
 
 
 def warn_of_passed_start(schedule: Schedule) -> None:

@@ -210,7 +210,7 @@ def put_schedule(
     Raises:
         PermissionRequired: the actor may not both change and run this tenant's schedules.
         UnknownJob: no job with that name is registered in this process.
-        InvalidSchedule: the schedule is invalid, or ``STRICT_SCHEDULES`` requires its tenant.
+        InvalidSchedule: the schedule is invalid, or has no tenant although there is a current one.
         OperationError: the name is declared in code, or the schedule would change shards.
         ShardUnavailable: a shard that may have the schedule is down.
     """
@@ -286,13 +286,12 @@ def _schedule_columns(schedule: Schedule, given_options: ScheduleOptions) -> dic
     columns = without_unmigrated_columns(
         schedule.columns(default_timezone=django_settings.TIME_ZONE)
     )
-    if get_settings().sql_declared_options:
-        # Store only the options that were passed. Copies of the job's own would go stale, and a
-        # scheduler without the job's code reads those from its stored declaration.
-        columns |= {"priority": given_options.priority, "max_attempts": given_options.max_attempts}
-        # With shards, keep the queue's name, because it can decide which shard has the row.
-        if not get_settings().shards:
-            columns["queue_name"] = given_options.queue or ""
+    # Store only the options that were passed. Copies of the job's own would go stale, and a
+    # scheduler without the job's code reads those from its stored declaration.
+    columns |= {"priority": given_options.priority, "max_attempts": given_options.max_attempts}
+    # With shards, keep the queue's name, because it can decide which shard has the row.
+    if not get_settings().shards:
+        columns["queue_name"] = given_options.queue or ""
     return columns
 
 

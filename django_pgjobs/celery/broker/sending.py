@@ -113,7 +113,7 @@ class OutgoingMessage:
             queue=self.queue,
             at=self.eta,
             priority=self.options.job_priority(self.priority),
-            tenant=default_tenant(always_inherits=True) if tenant is None else tenant,
+            tenant=default_tenant() if tenant is None else tenant,
         )
         meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
         if stamps := read_stamp_hashes(headers):

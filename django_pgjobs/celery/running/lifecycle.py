@@ -104,14 +104,14 @@ class CeleryExtension:
         pool = choose_pool(self._app)
         size = options.sizes[pool]
         self._worker.concurrency = size
-        logger.info(
-            "Celery tasks run in %s: concurrency=%s (set with %s)",
-            pool,
-            size,
-            "--process-concurrency" if pool == PROCESSES else "--concurrency",
-        )
-        if options.queues is None and options.settings.serve_celery_queues:
-            logger.info("To leave Celery tasks to celery worker, list other queues in --queues.")
+        # Without --queues, the worker leaves Celery's queues to celery worker.
+        if options.queues is not None:
+            logger.info(
+                "Celery tasks run in %s: concurrency=%s (set with %s)",
+                pool,
+                size,
+                "--process-concurrency" if pool == PROCESSES else "--concurrency",
+            )
         log_problems(list_worker_problems(self._app))
         self._start()
         signals.celeryd_after_setup.send(HOSTNAME, instance=self._worker, conf=self._app.conf)

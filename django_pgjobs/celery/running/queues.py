@@ -1,8 +1,8 @@
 """The queues that ``pgjobs_worker`` leaves to ``celery worker``.
 
-Without ``--queues``, a worker serves every queue that it discovers. If ``SERVE_CELERY_QUEUES`` is
-off, it skips Celery's queues. Those are the queues that Celery tasks declare and no job does, and
-any other queue whose next job is a Celery task, as after ``apply_async(queue="reports")``.
+Without ``--queues``, a worker serves every queue that it discovers, except Celery's. Those are the
+queues that Celery tasks declare and no job does, and any other queue whose next job is a Celery
+task, as after ``apply_async(queue="reports")``.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class CeleryQueues:
 
 def find_celery_queues(options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
     """Return the queues that a worker leaves alone, or None if it has no reason to."""
-    if options.queues is not None or options.settings.serve_celery_queues:
+    if options.queues is not None:
         return None
     task_queues = {job.queue for job in registry if job.is_foreign and job.queue} - {SETTLE_QUEUE}
     default = options.settings.default_queue

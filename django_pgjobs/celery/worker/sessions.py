@@ -13,8 +13,7 @@ from typing import Any
 from celery import signals
 from django.db import DataError, IntegrityError, connections
 
-from ...conf import get_settings, is_set
-from ...conf.defaults import is_at_least
+from ...conf import get_settings
 from ...worker.run.connections.reuse import (
     forbid_reuse,
     install_driver,
@@ -30,17 +29,10 @@ from .. import internals
 @cache
 def reuse_sessions(app: Any) -> None:
     """Start reusing sessions in this child process, unless Celery keeps connections open."""
-    if _has_opted_in() and not app.conf.get("CELERY_DB_REUSE_MAX"):
+    if get_settings().reuse_connections and not app.conf.get("CELERY_DB_REUSE_MAX"):
         start_reusing_sessions(DeadlineWatch())
         internals.call_before_closing(app, _keep_sessions)
         signals.worker_process_shutdown.connect(lambda **_: stop_reusing_sessions(), weak=False)
-
-
-def _has_opted_in() -> bool:
-    """Return whether the site chose reuse. A task can tell a reset session from a new one."""
-    settings = get_settings()
-    is_chosen = is_set("REUSE_CONNECTIONS") or is_at_least(settings.defaults, "0.13")
-    return is_chosen and settings.reuse_connections
 
 
 def _keep_sessions(closes_all: bool) -> None:

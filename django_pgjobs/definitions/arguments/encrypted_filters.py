@@ -1,9 +1,9 @@
 """Keep ORM filters on ``payload`` from comparing a value with an argument's ciphertext.
 
 Suppose that ``email`` is encrypted. ``filter(payload__email="a@example.com")`` would silently find
-nothing, and ``exclude()`` would find every job. So we make the comparison NULL, as for a missing
-argument, and neither selects the job. Because that is not what the caller meant, the query also
-warns or is refused.
+nothing, and ``exclude()`` would find every job. So such a query is refused. Not every encrypted
+row can be foreseen, so the comparison is also made NULL for them, as for a missing argument, and
+neither selects the job.
 
 To tell which jobs a query is about, this module reads the *conditions* that are joined to the
 lookup by AND, such as one on ``job_name``. A *task* is a task of ``django.tasks``, whose payload
@@ -12,12 +12,9 @@ has only the two keys in ``TASK_PAYLOAD_KEYS``: ``args`` and ``kwargs``.
 
 from __future__ import annotations
 
-import inspect
 import json
-import warnings
 from collections.abc import Callable, Mapping
 from functools import wraps
-from traceback import walk_stack
 from typing import Any, TypeAlias
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -42,7 +39,7 @@ _Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
 def reads_arguments(as_postgresql: _Compile) -> _Compile:
     """Decorate the method that compiles a lookup, so that it handles two special kinds of jobs.
 
-    It skips and reports the jobs whose argument is encrypted, and finds the arguments of tasks.
+    It refuses to compare an argument that is encrypted, and finds the arguments of tasks.
     """
 
     @wraps(as_postgresql)
@@ -65,7 +62,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
         ]
         if get_settings().encryption_keys:
             for name in names:
-                _report_if_encrypted(name, conditions, column, compiler)
+                _refuse_if_encrypted(name, conditions, column, compiler)
         # If the query names Django tasks, look the arguments up inside args and kwargs.
         if tasks := find_tasks(names, _job_names_in(conditions)):
             return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
@@ -102,10 +99,10 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
     return column, keys[:1]
 
 
-def _report_if_encrypted(
+def _refuse_if_encrypted(
     name: str, conditions: list[Any], column: Any, compiler: SQLCompiler
 ) -> None:
-    """Warn or raise if the argument ``name`` is encrypted in jobs that the query may be about.
+    """Raise OperationError if the argument ``name`` is encrypted in jobs of the query.
 
     It is if a declaration or ``ENCRYPT`` says so, or if such jobs were stored encrypted earlier.
     """
@@ -114,21 +111,21 @@ def _report_if_encrypted(
     stored_names = [name, *TASK_PAYLOAD_KEYS] if tasks else [name]
     model = column.target.model
     if tasks and get_settings().encrypt:
-        _warn_or_refuse(
+        raise OperationError(
             f"ENCRYPT covers all arguments of the task {min(tasks)}, so a filter can't read "
             f"{name!r}. Keep the id of its result, and select the job by that."
         )
-    elif job := _find_encrypting_job(name, job_names):
-        _warn_or_refuse(
+    if job := _find_encrypting_job(name, job_names):
+        raise OperationError(
             f"{job.name} encrypts the argument {name!r}, so a filter can't read it. List only the "
             "secret arguments in encrypt=[…], or declare unique_by and use find(). If the "
             "filter is meant for another job, name that with of_job()."
         )
-    elif job_names and any(
+    if job_names and any(
         _has_encrypted_rows(stored_name, model, conditions, compiler)
         for stored_name in stored_names
     ):
-        _warn_or_refuse(
+        raise OperationError(
             f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
             "filter can't read it. Until they are gone, select them by id or by tag."
         )
@@ -205,16 +202,3 @@ def _has_encrypted_rows(
     rows = rows.alias(argument=KeyTransform(name, "payload"))
     # Written as a range, which an index on the argument can serve. Arrays sort before objects.
     return bool(rows.filter(argument__gt={ENCRYPTED: []}, argument__lt={ENCRYPTED: {}}).exists())
-
-
-def _warn_or_refuse(problem: str) -> None:
-    """Raise OperationError if the settings ask for it, or else warn at the project's own line."""
-    if get_settings().refuse_encrypted_filters:
-        raise OperationError(problem)
-    level = 1
-    for frame, _line in walk_stack(inspect.currentframe()):
-        package = frame.f_globals.get("__name__", "").partition(".")[0]
-        if package not in {"django", "django_pgjobs"}:
-            break
-        level += 1
-    warnings.warn(f"{problem} Those jobs are left out.", RuntimeWarning, stacklevel=level)

@@ -7,7 +7,7 @@ the same one. That fails in two cases:
 - If the stored data lacks the field, as after ``upcast``, each attempt would generate a new value:
   ``check_attempt``.
 
-With ``EXACT_TYPES``, both raise InvalidPayload. Without it, they are logged.
+Both raise InvalidPayload.
 
 A *factory* is a field's ``default_factory``, and a *model* is a pydantic model. The *receiver* is
 the handler, or its schema if it has one. ``Typed`` wraps the stored data of an object.
@@ -23,7 +23,6 @@ from itertools import chain, repeat
 from typing import Any, Final
 from uuid import UUID
 
-from ...conf import get_settings
 from ...exceptions import InvalidPayload
 from .attributes import (
     COLLECTIONS,
@@ -38,7 +37,7 @@ from .builders import by_name_option, input_fields
 from .catalogs import SCALARS, field_aliases, get_catalog, is_data_in_place_of_object
 from .codec import Typed, untagged
 from .inputs import Arguments, Receiver
-from .objects import rebuild, report_inexact, tag_edited_data
+from .objects import invalid_argument, rebuild, tag_edited_data
 from .signatures import parameter_annotation
 
 #: As factories, these always give the same empty value.
@@ -46,8 +45,8 @@ _CONSTANT_FACTORIES: Final = (dict, *COLLECTIONS, *SCALARS)
 
 _SCHEDULE_PROBLEM: Final = (
     "leaves {field} to be generated, which a schedule can't do once for each run. Use context.uid "
-    "or context.slot in the handler, or give the field an explicit value. For a dataclass, "
-    "EXACT_TYPES takes that value only from a dict that you pass in place of the object."
+    "or context.slot in the handler, or give the field an explicit value. For a dataclass, pass "
+    "that value in a dict, in place of the object."
 )
 _ATTEMPT_PROBLEM: Final = (
     "has no stored value for {field}, so each attempt would generate its own. Use context.uid or "
@@ -56,13 +55,13 @@ _ATTEMPT_PROBLEM: Final = (
 
 
 def check_scheduled(receiver: Receiver, arguments: Arguments) -> None:
-    """Refuse, or warn of, the generated values in a schedule's arguments as they were given."""
+    """Refuse the generated values in a schedule's arguments as they were given."""
     if isinstance(receiver, type) and (field := _find_in_schema(receiver, arguments)):
-        report_inexact(receiver, "schema", _SCHEDULE_PROBLEM.format(field=field))
+        raise invalid_argument("schema", _SCHEDULE_PROBLEM.format(field=field))
     elif not is_model(receiver):
         for name, passed in arguments.items():
             if field := _find_in_argument(receiver, name, passed):
-                report_inexact(receiver, name, _SCHEDULE_PROBLEM.format(field=field))
+                raise invalid_argument(name, _SCHEDULE_PROBLEM.format(field=field))
 
 
 def check_attempt(
@@ -73,27 +72,24 @@ def check_attempt(
     *,
     is_converted: bool,
 ) -> None:
-    """Refuse, or warn of, the ``built`` objects that would differ in the job's next attempt.
+    """Refuse the ``built`` objects that would differ in the job's next attempt.
 
     ``is_converted`` means that the arguments come from a schedule or ``upcast``, not an enqueue.
     """
-    # First find the arguments that may have generated values. Without EXACT_TYPES, only warn.
+    # First find the arguments that may have generated values.
     suspects = []
     for name, value in arguments.items():
         annotation = parameter_annotation(receiver, name)
         field = None
         if isinstance(value, Typed) and _has_factories(annotation):
             field = next(_find_generated_fields(built[name], value, set()), None)
-        if not get_settings().exact_types:
-            if field:
-                report_inexact(receiver, name, _ATTEMPT_PROBLEM.format(field=field))
-        elif field or (is_converted and get_catalog(annotation).has_objects):
+        if field or (is_converted and get_catalog(annotation).has_objects):
             suspects.append(name)
     # Refuse a waiting job only if two builds differ, because a factory may just read a setting.
     copies = build_again() if suspects else {}
     for name in suspects:
         if changed_path := find_difference_path(built[name], copies.get(name)):
-            report_inexact(receiver, name, _ATTEMPT_PROBLEM.format(field=name + changed_path))
+            raise invalid_argument(name, _ATTEMPT_PROBLEM.format(field=name + changed_path))
 
 
 def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
@@ -116,8 +112,7 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     annotation = parameter_annotation(receiver, name)
     if not get_catalog(annotation).has_objects:
         return None
-    field = next(_find_generated_fields(passed, passed, set()), None)
-    if field or not get_settings().exact_types:
+    if field := next(_find_generated_fields(passed, passed, set()), None):
         return field
     # Storing the argument reports what is invalid.
     with suppress(InvalidPayload, RecursionError):
@@ -126,7 +121,7 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
             # The annotation allows plain data, so nothing is built.
             return None
         # Build the object twice, as two runs would. Whatever differs was generated.
-        typed = tag_edited_data(receiver, name, data)
+        typed = tag_edited_data(data)
         first = rebuild(receiver, name, deepcopy(typed))
         if changed_path := find_difference_path(first, rebuild(receiver, name, deepcopy(typed))):
             return name + changed_path

@@ -18,7 +18,6 @@ from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
-from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from .attributes import enum_members_in, is_model, is_plain, to_data
 from .catalogs import classes_in, get_catalog, is_data_in_place_of_object
@@ -30,8 +29,6 @@ from .objects import (
     rebuild_input,
     tag_edited_data,
     to_storable,
-    warn_of_inexact,
-    without_patches,
 )
 from .payloads import encode_payload
 from .signatures import parameter_annotation
@@ -53,12 +50,7 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
     except InvalidPayload:
         pass
     stored = {name: to_storable(receiver, name, value) for name, value in arguments.items()}
-    with suppress(PayloadTooLarge):
-        return encode_payload(stored, max_bytes=max_bytes, setting=setting)
-    # The payload is too large, so try again without the objects' optional extra attributes.
-    reason = "it is too large"
-    bare = {name: without_patches(receiver, name, stored[name], reason) for name in stored}
-    return encode_payload(bare, max_bytes=max_bytes, setting=setting)
+    return encode_payload(stored, max_bytes=max_bytes, setting=setting)
 
 
 def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> dict[str, Any]:
@@ -73,16 +65,15 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
         if isinstance(entered, Typed):
             # Take only the data. The notes in a Typed set attributes without running validators,
             # so they may come only from the stored argument.
-            value = tag_edited_data(receiver, name, entered.data, previous)
+            value = tag_edited_data(entered.data, previous)
         else:
             # A pydantic schema converts its own input.
             value = entered if is_model(receiver) else _tag_plain_data(receiver, name, entered)
-        # Build the object to validate it. With EXACT_TYPES, a changed argument is returned as that
-        # object, and otherwise as its data.
+        # Build the object to validate it. A changed argument is returned as that object.
         is_changed = value != previous
         build = rebuild_input if is_changed else rebuild
         built = build(receiver, name, _copy_if_typed(value))
-        converted[name] = built if is_changed and get_settings().exact_types else value
+        converted[name] = built if is_changed else value
     return converted
 
 
@@ -109,7 +100,7 @@ def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
         value = to_storable(receiver, name, passed)
         if isinstance(value, Typed):
             # Drop the attributes that each run should compute itself, such as today's date.
-            value = prepare_for_schedule(receiver, name, value)
+            value = prepare_for_schedule(value)
         elif not is_model(receiver):
             value = _tag_plain_data(receiver, name, value)
             # Build the object only to validate the data.
@@ -119,7 +110,7 @@ def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
 
 
 def from_scheduled_run(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
-    """Tag the data of a schedule that was saved without ``EXACT_TYPES``, or without the code."""
+    """Tag the data of a schedule that is stored untagged, as when it was saved without code."""
     if is_model(receiver):
         return dict(arguments)
     return {name: _tag_plain_data(receiver, name, value) for name, value in arguments.items()}
@@ -149,7 +140,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
                     converted[name] = to_storable(receiver, name, value)
         elif previous or (is_added_beside_objects and classes_in(annotation)):
             # Data that replaces a stored object, or that upcast has added beside one, is tagged.
-            converted[name] = tag_edited_data(receiver, name, to_data(value), previous)
+            converted[name] = tag_edited_data(to_data(value), previous)
         else:
             converted[name] = _tag_plain_data(receiver, name, value)
     return converted
@@ -170,12 +161,9 @@ def _copy_if_typed(value: Any) -> Any:
 
 
 def _tag_plain_data(receiver: Receiver, name: str, value: Any) -> Any:
-    """With ``EXACT_TYPES``, tag plain data that stands where the annotation needs an object."""
+    """Tag plain data that stands where the annotation needs an object."""
     if isinstance(value, Typed):
         return value
     if not is_data_in_place_of_object(value, parameter_annotation(receiver, name)):
         return value
-    if get_settings().exact_types:
-        return tag_edited_data(receiver, name, to_data(value))
-    warn_of_inexact(receiver, name, "arrives as plain data, not as its annotated class.")
-    return value
+    return tag_edited_data(to_data(value))

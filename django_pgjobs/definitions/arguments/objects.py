@@ -23,18 +23,14 @@ which is more than being equal by ``==``. If the data isn't enough, it is stored
 For example, a ``Payment(amount=5)`` has a private attribute ``_key``, which its constructor sets
 to a random value. Its data is ``{"amount": 5}``, and a patch can restore the key.
 
-Whether such an attribute should be stored depends on what it is: a generated key should, but a
-temporary path or a session's token must not. We can't tell, so the project chooses. With
-``EXACT_TYPES``, it is stored. Without that setting, an argument's copy only has to be equal by
-``==``, and then the constructor computes the other attributes again in the worker.
+Every such attribute is stored, because we can't tell a generated key from a temporary path. What
+each process must compute for itself belongs in a cached property.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import lru_cache
 from typing import Any, Final
 
 from ...conf import get_settings
@@ -62,20 +58,16 @@ __all__ = [
     "classes_in",
     "distinguishing_state",
     "has_hidden_state",
+    "invalid_argument",
     "message_without_input",
     "prepare_for_schedule",
     "rebuild",
     "rebuild_enum_members",
     "rebuild_input",
-    "report_inexact",
     "tag_edited_data",
     "to_data",
     "to_storable",
-    "warn_of_inexact",
-    "without_patches",
 ]
-
-logger: Final = logging.getLogger("django_pgjobs")
 
 _LENIENT: Final = "@lenient"
 _PATCHES: Final = "@patches"
@@ -107,32 +99,27 @@ def to_storable(
     if is_plain(value) and next(enum_members_in(value), None) is None:
         return value
     catalog = get_catalog(parameter_annotation(function, name))
-    if not catalog.has_objects or _stays_plain(function, name, value, catalog):
+    if not catalog.has_objects or _stays_plain(value, catalog):
         return value
     # One of the classes has a field whose type can't be stored.
     if catalog.problems:
-        problem = catalog.problems[0]
-        report_inexact(function, name, f"may not arrive as it was passed: {problem}.")
+        raise invalid_argument(name, f"may not arrive as it was passed: {catalog.problems[0]}.")
     try:
         return _to_typed(function, name, value, catalog, is_result=is_result)
     except RecursionError:
-        raise _invalid(name, f"refers to itself, or is deeper than {MAX_DEPTH} levels.") from None
+        problem = f"refers to itself, or is deeper than {MAX_DEPTH} levels."
+        raise invalid_argument(name, problem) from None
 
 
-def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> bool:
-    """Return whether a value with enum members is stored with only their plain values.
+def _stays_plain(value: Any, catalog: Catalog) -> bool:
+    """Return whether a value's enum members are stored as plain values.
 
-    It is if the annotation doesn't name their class, or ``EXACT_TYPES`` is off.
+    They are if the annotation doesn't name their class.
     """
     if not is_plain(value):
         return False
     member_classes = (qualified_name(type(member)) for member in enum_members_in(value))
-    if not any(member_class in catalog.classes for member_class in member_classes):
-        return True
-    if get_settings().exact_types:
-        return False
-    warn_of_inexact(function, name, "arrives with a plain value in place of its enum member.")
-    return True
+    return not any(member_class in catalog.classes for member_class in member_classes)
 
 
 def _to_typed(
@@ -140,38 +127,27 @@ def _to_typed(
 ) -> Typed:
     """Return an object's data, with the smallest notes that make it arrive unchanged.
 
-    If no notes achieve that, raise InvalidPayload. But without ``EXACT_TYPES``, only warn if the
-    data gives an object that is equal by ``==``.
+    If no notes achieve that, raise InvalidPayload.
     """
     annotation = parameter_annotation(function, name)
     # Build a copy from the data alone, as a worker would.
     encoded = _encode_data(name, value, is_result=is_result)
     first_copy, notes = _build_copy(name, value, encoded, annotation)
-    arrives_equal = is_equal(first_copy, value)
-    equal_is_enough = arrives_equal and not get_settings().exact_types
-    if not arrives_equal:
+    if not is_equal(first_copy, value):
         notes[FINGERPRINT] = fingerprint(value)
     data = from_json(encoded).data
 
     # Try each set of additional notes, until a copy that is built with them is exact.
     changed_path = _locate_change(value, first_copy)
-    fallback = Typed(data, notes)
     advice = "Keep data in fields of the annotated types, and the rest in cached properties."
     try:
-        for additions in _candidate_notes(
-            value, first_copy, catalog, equal_is_enough=equal_is_enough, is_result=is_result
-        ):
+        for additions in _candidate_notes(value, first_copy, catalog):
             candidate = Typed(data, notes | additions)
             if additions:
                 as_stored = from_json(to_json(candidate, (name,)))
                 changed_path = _locate_change(value, _rebuild(as_stored, annotation))
-            is_exact = changed_path is None
-            if is_exact:
+            if changed_path is None:
                 return candidate
-            if equal_is_enough:
-                # Settle for these notes instead of trying larger ones.
-                fallback = candidate
-                break
     except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
         advice = f"The cause is that {_describe_without_data(error, catalog)}"
 
@@ -179,10 +155,7 @@ def _to_typed(
     problem = (
         f"would not arrive equal in type and state: {name}{changed_path or ''} changes. {advice}"
     )
-    if not equal_is_enough:
-        raise _invalid(name, problem)
-    warn_of_inexact(function, name, problem)
-    return fallback
+    raise invalid_argument(name, problem)
 
 
 def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
@@ -219,24 +192,17 @@ def _build_copy(
         if is_data_in_place_of_object(value, annotation):
             # The caller has passed the wrong type.
             problem = _describe_without_data(error, get_catalog(annotation))
-            raise _invalid(name, f"cannot be rebuilt: {problem}") from None
+            raise invalid_argument(name, f"cannot be rebuilt: {problem}") from None
     return ABSENT, {}
 
 
-def _candidate_notes(
-    value: Any, built: Any, catalog: Catalog, *, equal_is_enough: bool, is_result: bool
-) -> Iterator[dict[str, Any]]:
+def _candidate_notes(value: Any, built: Any, catalog: Catalog) -> Iterator[dict[str, Any]]:
     """Yield the notes that may turn ``built`` into ``value``: first patches, then a snapshot.
 
     The first notes are empty if there is nothing to patch.
     """
     snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
-    collector = PatchCollector(
-        snapshots,
-        equal_is_enough=equal_is_enough,
-        # If an equal copy is enough, an argument leaves its other attributes to its constructor.
-        only_constructor_fields=equal_is_enough and not is_result,
-    )
+    collector = PatchCollector(snapshots)
     if collector.try_to_patch(value, built, path=[]):
         yield {_PATCHES: collector.patches} if collector.patches else {}
     yield {_SNAPSHOT: snapshots.take(value)}
@@ -251,21 +217,6 @@ def add_fields_note(function: Callable[..., Any], name: str, value: Any, typed: 
         return typed
     noted = fields_to_note(value, parameter_annotation(function, name))
     return Typed(typed.data, typed.notes | {_FIELDS: noted}) if noted else typed
-
-
-def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
-    """Drop an object's patches or snapshot if it can do without them, and log the ``reason``.
-
-    It can if its data alone gives an equal object, and ``EXACT_TYPES`` is off.
-    """
-    if not isinstance(value, Typed) or not value.notes:
-        return value
-    # Any other note, such as @lenient or @fingerprint, means that the data alone isn't enough.
-    has_other_notes = bool(value.notes.keys() - {_PATCHES, _SNAPSHOT})
-    if has_other_notes or get_settings().exact_types:
-        return value
-    warn_of_inexact(function, name, f"keeps only the fields it is built from, because {reason}.")
-    return Typed(value.data)
 
 
 def has_hidden_state(value: Any) -> bool:
@@ -283,17 +234,15 @@ def distinguishing_state(value: Any) -> list[Any]:
     return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(has_hidden_attributes, patches)]
 
 
-def prepare_for_schedule(function: Callable[..., Any], name: str, typed: Typed) -> Any:
+def prepare_for_schedule(typed: Typed) -> Typed:
     """Let each run of a schedule derive an object's attributes, such as today's date, itself."""
     notes = dict(typed.notes)
     if patches := without_derived(notes.pop(_PATCHES, [])):
         notes[_PATCHES] = patches
-    return without_patches(function, name, Typed(typed.data, notes), "it is in a schedule")
+    return Typed(typed.data, notes)
 
 
-def tag_edited_data(
-    function: Callable[..., Any], name: str, data: Any, previous: Any = None
-) -> Typed:
+def tag_edited_data(data: Any, previous: Any = None) -> Typed:
     """Tag data that a person or ``upcast`` has made, perhaps from a ``previous`` stored argument.
 
     The notes of that argument are carried over as far as they still apply.
@@ -304,8 +253,7 @@ def tag_edited_data(
         if previous.data == data:
             return Typed(data, old_notes)
     new_notes: dict[str, Any] = {_LENIENT: True} if _LENIENT in old_notes else {}
-    if get_settings().exact_types:
-        new_notes[_ENTERED] = True
+    new_notes[_ENTERED] = True
     patches: list[Patch] | None = []
     if _PATCHES in old_notes:
         patches = carry_patches(old_notes[_PATCHES], previous.data, data)
@@ -313,11 +261,7 @@ def tag_edited_data(
         new_notes[_PATCHES] = patches
     elif patches is None or _SNAPSHOT in old_notes or _LOST in old_notes:
         # Attributes are lost: the patches no longer fit, and a snapshot never survives an edit.
-        # Refuse to build the object if they affect its equality, or if EXACT_TYPES is on.
-        if FINGERPRINT in old_notes or get_settings().exact_types:
-            new_notes[_LOST] = True
-        else:
-            warn_of_inexact(function, name, "was edited, and lost attributes that aren't data.")
+        new_notes[_LOST] = True
     return Typed(data, new_notes)
 
 
@@ -367,7 +311,7 @@ def _rebuild_or_explain(
         except Exception as error:
             problem = explain(error, get_catalog(annotation))
     # Outside the except block, so that no traceback has the original error.
-    raise _invalid(name, f"cannot be rebuilt: {problem}")
+    raise invalid_argument(name, f"cannot be rebuilt: {problem}")
 
 
 def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
@@ -407,7 +351,7 @@ def _choose_builder(notes: dict[str, Any], former: FormerFields | None) -> Build
     return Builder(former=former)
 
 
-# Errors and warnings.
+# Errors.
 
 
 def _describe_without_data(error: Exception, catalog: Catalog) -> str:
@@ -444,19 +388,6 @@ def _pydantic_errors(error: Any) -> list[Any]:
     return []
 
 
-def report_inexact(function: Callable[..., Any], name: str, problem: str) -> None:
-    """Raise InvalidPayload with ``EXACT_TYPES``, and warn without it."""
-    if get_settings().exact_types:
-        raise _invalid(name, problem)
-    warn_of_inexact(function, name, problem)
-
-
-@lru_cache(1024)
-def warn_of_inexact(function: Callable[..., Any], name: str, problem: str) -> None:
-    """Log, once in each process, what ``EXACT_TYPES`` would convert or refuse."""
-    message = "The argument %s of %s.%s %s See PGJOBS['EXACT_TYPES']."
-    logger.warning(message, name, function.__module__, function.__qualname__, problem)
-
-
-def _invalid(name: str, problem: str) -> InvalidPayload:
+def invalid_argument(name: str, problem: str) -> InvalidPayload:
+    """Return the error for an argument. ``problem`` continues the sentence after its name."""
     return InvalidPayload(f"The argument {name} {problem}", argument=name)

@@ -28,16 +28,13 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any, Final
 
-from ...conf import get_settings
 from .attributes import (
     ABSENT,
     constructor_inputs,
-    enum_members_in,
     field_names,
     find_difference_path,
     forget_caches,
     has_fields,
-    is_equal,
     is_model,
     is_plain,
     read_attributes,
@@ -65,20 +62,11 @@ class PatchCollector:
 
     Args:
         snapshots: Copies the values that go into patches.
-        equal_is_enough: A plain value needs no patch if the copy has an equal one of another type,
-            as when a string became a member of ``TextChoices``.
-        only_constructor_fields: The attributes that aren't in the data get no patches. The
-            constructor computes them again.
     """
 
-    def __init__(
-        self, snapshots: Snapshots, *, equal_is_enough: bool, only_constructor_fields: bool
-    ) -> None:
+    def __init__(self, snapshots: Snapshots) -> None:
         self.patches: list[Patch] = []
         self._snapshots = snapshots
-        self._equal_is_enough = equal_is_enough
-        self._only_constructor_fields = only_constructor_fields
-        self._settings = get_settings()
         # The ids of the models and dataclasses that were met so far.
         self._visited: set[int] = set()
 
@@ -98,20 +86,12 @@ class PatchCollector:
             return True
         if is_same_type and kind in (dict, list, tuple):
             return len(sent) == len(built) and self._try_to_patch_items(sent, built, path)
-        return self._is_good_copy(sent, built)
-
-    def _is_good_copy(self, sent: Any, built: Any) -> bool:
-        """Return whether the copy of a value that can't be patched is good enough as it is."""
-        is_equal_enough = self._equal_is_enough and is_plain(sent) and is_equal(sent, built)
-        # An enum member must not arrive as its value, even if the two are equal.
-        if is_equal_enough and next(enum_members_in(sent), None) is None:
-            return True
-        return find_difference_path(sent, built) is None
+        return _is_exact_copy(sent, built)
 
     def _try_to_patch_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
         """Like ``try_to_patch``, for two dicts, lists or tuples of the same length."""
         # A dict's keys can't be patched, so they must match already.
-        if type(sent) is dict and not all(map(self._is_good_copy, sent, built)):
+        if type(sent) is dict and not all(map(_is_exact_copy, sent, built)):
             return False
         patch_count_before = len(self.patches)
         copies = _parts_by_segment(built)
@@ -138,12 +118,12 @@ class PatchCollector:
                     patch[_REPLACED].append(segment)
         # Then the other attributes, such as private ones.
         for name, value in read_attributes(sent).items():
-            if name in inputs or self._only_constructor_fields:
+            if name in inputs:
                 continue
             # What can't be stored is left to the constructor. objects.py checks the result.
             with suppress(Misfit, RecursionError):
                 self._add_attribute(patch, type(sent), name, value, copies.get(name, ABSENT))
-        if is_model(type(sent)) and self._settings.exact_types:
+        if is_model(type(sent)):
             patch[_UNSET] = sorted(built.model_fields_set - sent.model_fields_set)
         if entries := {key: entry for key, entry in patch.items() if entry}:
             self.patches.append({_AT: path} | entries)
@@ -154,29 +134,26 @@ class PatchCollector:
         if id(value) in self._visited:
             return
         # If the copy has the same value, the constructor has computed it from the data.
-        is_derived = find_difference_path(value, copy) is None
-        if is_derived and not self._should_store_derived(kind, name, value):
+        is_derived = _is_exact_copy(value, copy)
+        if is_derived and not _should_store_derived(kind, name, value):
             return
         snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
-        # Leave it out if the constructor gives it again, or if the project refuses secrets and the
-        # object is equal without it.
-        refuses_secrets = self._equal_is_enough and self._settings.secrets == "refuse"
-        omits_secrets = is_derived or refuses_secrets
-        if omits_secrets and is_suspect_text(encode_value({name: snapshot}, name)):
+        # Leave it out if the constructor gives it again.
+        if is_derived and is_suspect_text(encode_value({name: snapshot}, name)):
             return
         patch[_DERIVED if is_derived else _OWN][name] = snapshot
 
-    def _should_store_derived(self, kind: Any, name: str, value: Any) -> bool:
-        """Return whether to store an attribute that the constructor has reproduced."""
-        is_field = name in field_names(kind)
-        # Without EXACT_TYPES, only the fields of a dataclass qualify.
-        is_dataclass_field = is_field and not is_model(kind)
-        if not self._settings.exact_types and not is_dataclass_field:
-            return False
-        # Store only scalars and plain fields. Any other value may be shared with the rest of the
-        # process, like a client or a registry, and must not be replaced by a copy.
-        return isinstance(value, (*SCALARS, Enum)) or (is_field and is_plain(value))
+
+def _is_exact_copy(sent: Any, built: Any) -> bool:
+    return find_difference_path(sent, built) is None
+
+
+def _should_store_derived(kind: Any, name: str, value: Any) -> bool:
+    """Return whether to store an attribute that the constructor has reproduced."""
+    # Store only scalars and plain fields. Any other value may be shared with the rest of the
+    # process, like a client or a registry, and must not be replaced by a copy.
+    return isinstance(value, (*SCALARS, Enum)) or (name in field_names(kind) and is_plain(value))
 
 
 def _parts_by_segment(value: Any) -> dict[Any, Any]:

@@ -189,9 +189,9 @@ class JobContext(BaseWriter, BaseJobContext):
     def skip_unfinished_steps(self, *names: str) -> None:
         """Declare that the handler may return without reaching steps that it has left unfinished.
 
-        Call it before you end a workflow early on purpose. Otherwise the admin reports a step
-        that had failed or was postponed, and with ``STRICT_STEPS`` the job is dead. A step that
-        the handler does reach still runs. It never blocks, so async code can call it too.
+        Call it before you end a workflow early on purpose. Otherwise the job is dead if a step
+        had failed or was postponed. A step that the handler does reach still runs. It never
+        blocks, so async code can call it too.
 
         Args:
             names: Only these steps, such as one that a deploy has removed. Defaults to all.
@@ -328,8 +328,7 @@ class JobContext(BaseWriter, BaseJobContext):
         """Whether the job's cancellation was requested, or this attempt lost its lease.
 
         If so, the handler should clean up and return. Its result is discarded. A step that sees
-        this is marked as stopped early, and runs again after a redrive. Without ``STRICT_STEPS``,
-        one that returns a value other than None counts as finished.
+        this is marked as stopped early, and runs again after a redrive.
         """
         if self._relay:
             self._relay()

@@ -4,7 +4,7 @@ An encrypted value looks like an encrypted argument. It is *bound* to its kind a
 id: decrypting fails if it was copied to another job, or from a result to a cursor. Unlike an
 argument, it isn't bound to a tenant or a job name, which the saved copies of a result lack.
 
-Readers check the stored form and never the setting, so that the setting can be turned on and off.
+Readers check the stored form and never the declaration, which may have changed since.
 """
 
 from __future__ import annotations
@@ -36,9 +36,8 @@ _CELERY_PREFIX: Final = b"\xc1pgjobs-encrypted:"
 
 
 def encrypts_results() -> bool:
-    """Return whether ``PGJOBS["ENCRYPT_RESULTS"]`` is on, and there is a key."""
-    settings = get_settings()
-    return settings.encrypt_results and bool(settings.encryption_keys)
+    """Return whether there is a key to encrypt results with."""
+    return bool(get_settings().encryption_keys)
 
 
 def should_encrypt_values(job_name: str, *, has_encrypted: bool = False) -> bool:

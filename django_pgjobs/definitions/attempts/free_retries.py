@@ -52,13 +52,11 @@ class FreeRetry:
         number: Its number among those with the same cause, starting at 1.
         counts: The job's updated counts by cause, as JSON, to store with the attempt's outcome.
         is_allowed: Whether it is within the limit for its cause.
-        is_first_over_limit: Whether it is the first one beyond that limit.
     """
 
     number: int
     counts: str
     is_allowed: bool
-    is_first_over_limit: bool = False
 
 
 def next_free_retry(context: JobContext, cause: str) -> FreeRetry:
@@ -77,12 +75,7 @@ def next_free_retry(context: JobContext, cause: str) -> FreeRetry:
     counts[cause] = number
     # A cause without a limit is always allowed.
     limit = _LIMITS.get(cause, number)
-    return FreeRetry(
-        number=number,
-        counts=json.dumps(counts),
-        is_allowed=number <= limit,
-        is_first_over_limit=number == limit + 1,
-    )
+    return FreeRetry(number=number, counts=json.dumps(counts), is_allowed=number <= limit)
 
 
 def minimum_retry_delay(

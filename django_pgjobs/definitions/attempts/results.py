@@ -5,19 +5,17 @@ dataclass or an enum member, only its data is stored, and the handler's return a
 which class to rebuild.
 
 Two things can go wrong: the result wasn't stored, as when it was too large, or its data no longer
-fits the class. With ``EXACT_OUTCOMES``, reading it then raises ResultNotStored. Without that
-setting, the reader gets None in the first case, and the plain data in the second.
+fits the class. Reading it then raises ResultNotStored.
 """
 
 from __future__ import annotations
 
 import json
-import logging
 from dataclasses import dataclass, field
 from typing import Any
 
 from ...adapters.pickles import unpickled_with_defaults
-from ...conf import get_connection, get_settings
+from ...conf import get_connection
 from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
@@ -25,8 +23,6 @@ from ..arguments.payloads import decode_stored, not_stored_reason
 from ..registry import registry
 from .encryption import RESULT
 from .typed_results import decode_typed, is_typed, rebuild_returned, restore_enum_members
-
-logger = logging.getLogger("django_pgjobs")
 
 
 @unpickled_with_defaults
@@ -36,19 +32,6 @@ class Misfit:
 
     reason: str
     data: Any = field(default=None, repr=False)
-
-
-def has_exact_outcomes() -> bool:
-    """Return whether the project has opted in to ``PGJOBS["EXACT_OUTCOMES"]``."""
-    return get_settings().exact_outcomes
-
-
-def why_result_not_stored(stored: Any) -> str | None:
-    """Return why a result wasn't stored. Return None if it was, or if ``EXACT_OUTCOMES`` is off.
-
-    ``stored`` is parsed JSON. A result that couldn't be stored was replaced by the reason.
-    """
-    return not_stored_reason(stored) if has_exact_outcomes() else None
 
 
 def raise_if_not_stored(job_id: int, reason: str | None) -> None:
@@ -72,7 +55,7 @@ def decode_result(job_id: int, stored: Any) -> Any:
 def rebuild_result_or_misfit(job_id: int, stored: Any, job_name: str) -> Any:
     """Decrypt a result and rebuild its objects, which runs their validators.
 
-    With ``EXACT_OUTCOMES``, return a Misfit if the data no longer fits its class.
+    Return a Misfit if the data no longer fits its class.
     """
     return rebuild_decrypted_result(job_id, RESULT.decrypt(job_id, stored), job_name)
 
@@ -83,14 +66,14 @@ def rebuild_decrypted_result(job_id: int, decrypted: Any, job_name: str) -> Any:
     if is_typed(decrypted):
         return _rebuild(job_id, job_name, decrypted)
     data = decode_stored(decrypted)
-    if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
+    if data is not None and (job := registry.find(job_name)):
         # Members of enums such as TextChoices were stored as plain values, so restore them.
         return restore_enum_members(job.function, data)
     return data
 
 
 def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
-    """Build the returned object from its data. If that fails, return the data or a Misfit."""
+    """Build the returned object from its data. If that fails, return a Misfit."""
     typed = decode_typed(decrypted)
     if (definition := registry.find(job_name)) is None:
         return typed.data
@@ -98,11 +81,7 @@ def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
         return rebuild_returned(definition.function, typed)
     except InvalidPayload as error:
         # Decode it again, because a validator may have changed the data.
-        data = decode_typed(decrypted).data
-        if has_exact_outcomes():
-            return Misfit(str(error), data)
-        logger.warning("%s It is read as plain data: id=%s name=%s", error, job_id, job_name)
-        return data
+        return Misfit(str(error), decode_typed(decrypted).data)
 
 
 def raise_if_misfit(job_id: int, loaded: Any) -> Any:
@@ -121,10 +100,9 @@ def read_result(job_id: int, stored: Any, job_name: str = "") -> Any:
     """Decrypt a result and rebuild its objects. This never returns a ``Misfit``.
 
     Raises:
-        ResultNotStored: ``EXACT_OUTCOMES`` is on, and the result wasn't stored or no longer fits
-            the handler's return annotation.
+        ResultNotStored: the result wasn't stored, or doesn't fit the return annotation.
     """
-    raise_if_not_stored(job_id, why_result_not_stored(stored))
+    raise_if_not_stored(job_id, not_stored_reason(stored))
     return raise_if_misfit(job_id, rebuild_result_or_misfit(job_id, stored, job_name))
 
 
@@ -183,7 +161,7 @@ def decode_parent(
     job_id: JobId, name: str, status: str, stored: Any, error: str | None
 ) -> EndedParent:
     """Return a job's outcome for a job that waited for it. ``stored`` is parsed JSON."""
-    if (reason := why_result_not_stored(stored)) is not None:
+    if (reason := not_stored_reason(stored)) is not None:
         return _ParentWithoutResult(job_id, name, reason)
     result = rebuild_result_or_misfit(job_id, stored, name)
     if isinstance(result, Misfit):

@@ -34,7 +34,7 @@ def interruptible(function: Function) -> Function:
 
 
 class TimeoutExtension:
-    """The time that progress has added to a timeout: see ``PROGRESS_EXTENDS_TIMEOUT``.
+    """The time that progress has added to ``DEFAULT_TIMEOUT``, which counts from the latest.
 
     Timers read it when they are due, so progress costs no rescheduling.
 

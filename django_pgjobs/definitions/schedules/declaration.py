@@ -10,7 +10,6 @@ from typing import Any, Final, cast
 
 from django.conf import settings as django_settings
 
-from ...conf import get_settings
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
 from ...parsing.tenants import tenant_id_with_key, tenant_problems
@@ -33,7 +32,7 @@ LONGEST_JITTER: Final = timedelta(hours=24)
 class _Undeclared(str):
     """The default of ``overlap``: it equals ``"allow"``, but its type shows that it wasn't given.
 
-    With ``STRICT_SCHEDULES``, the two differ. A row stores ``"allow"`` for both.
+    A row stores ``"allow"`` for both, and tells them apart by ``one_at_a_time``.
     """
 
     __slots__ = ()
@@ -60,8 +59,7 @@ class ScheduleOptions:
         catch_up: what to do about missed runs: ``skip``, ``catch_up`` or ``collapse``.
         catch_up_limit: how many missed runs to enqueue or list in the job's meta, 1 to 1000.
         overlap: what to do if the previous job is unfinished: ``allow``, ``skip`` or
-            ``queue_one``. Without it, every time gets a run, and with ``STRICT_SCHEDULES``, the
-            runs wait for each other.
+            ``queue_one``. Without it, every time gets a run, and the runs wait for each other.
         jitter: the maximum delay added to each scheduled time, up to a day.
         expires: cancel a job that has not started this long after it became due.
 
@@ -121,9 +119,7 @@ def one_at_a_time(*, declares_overlap: bool) -> bool | None:
     True makes its runs wait for each other, although its ``overlap`` is "allow". Otherwise it is
     None, not False, as in the rows that are older than the column.
     """
-    if get_settings().strict_schedules and not declares_overlap:
-        return True
-    return None
+    return None if declares_overlap else True
 
 
 def stored_expression(options: ScheduleOptions) -> str:

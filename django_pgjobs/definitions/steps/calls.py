@@ -40,7 +40,6 @@ from typing import Any, Final, NoReturn
 from asgiref.sync import sync_to_async
 from django.db import Error
 
-from ...conf import get_settings
 from ...exceptions import AttemptError, InvalidPayload, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Snooze, checked_delay, raise_if_outcome
 from ...parsing import short_repr
@@ -162,7 +161,7 @@ class Call:
         step = self.journal.enter(self.name, "step")
         if step.result is not None:
             return step
-        runs_once = self.max_attempts == 1 and not self.atomic and get_settings().strict_steps
+        runs_once = self.max_attempts == 1 and not self.atomic
         return self.journal.start(step, runs_once=runs_once)
 
     def _check_retry_options(self) -> None:

@@ -55,8 +55,8 @@ class BaseJobContext:
                 its changes there happen exactly once. Otherwise a crash can repeat the step.
             max_attempts: Try the function this often, and raise only its final exception. The
                 job's ``retry_on`` and ``discard_on`` apply. Uncaught, it makes the job dead. Only
-                errors count, not crashes or timeouts. But with ``STRICT_STEPS``, 1 means at most
-                once: the job is dead if a step that isn't atomic was interrupted.
+                errors count, not crashes or timeouts. But 1 means at most once: the job is dead
+                if a step that isn't atomic was interrupted.
             backoff: How long the job is suspended between those tries. Defaults to the job's.
 
         Raises:

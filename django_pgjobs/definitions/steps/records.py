@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 from django.db import Error, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...conf import get_settings
 from ...exceptions import LeaseLost
 from ...outcomes import Suspended
 from ...store.cursors import take_cursor
@@ -356,11 +355,7 @@ class Records:
 
         A redrive runs such a step again.
         """
-        if step.result is None or step.name not in self.stopped_steps:
-            return False
-        # Without STRICT_STEPS, a step that returned a value counts as finished, because the next
-        # step may continue from that value. A failure decrypts to None, so it runs again.
-        return get_settings().strict_steps or self.decrypt(step.name, step.result) is None
+        return step.result is not None and step.name in self.stopped_steps
 
     def _reset_attempts(self) -> None:
         """Give the job its full ``max_attempts`` again, because a step has an outcome."""

@@ -1,7 +1,7 @@
 """Notice that a handler has returned without reaching a step that an earlier attempt left open.
 
 For example, the step "ship" fails, and the retry returns early because the order is now marked as
-paid. The job would complete without shipping. So that is logged, or with ``STRICT_STEPS`` raised.
+paid. The job would complete without shipping. So it is dead instead.
 Waits don't count: a handler may return early after one, and a deploy may remove one.
 
 A step is *open* if it was stored without an outcome, because it failed or was postponed. The
@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from django.db import Error, connections
 
-from ...conf import get_settings
 from ...exceptions import StepError
 from ...store.step_marks import mark_unreached
 from ...store.steps import Step, read_steps
-from ..attempts.persistence import is_in_transaction, retry_through_outage, retry_write
+from ..attempts.persistence import is_in_transaction, retry_through_outage
 from ..attempts.timeouts import has_timed_out
 
 if TYPE_CHECKING:
@@ -49,7 +48,7 @@ def report_unreached_steps(context: JobContext) -> None:
     """Mark the unfinished steps that a handler has not reached, after it has returned.
 
     Raises:
-        StepError: There are such steps, and ``STRICT_STEPS`` is on.
+        StepError: There are such steps.
     """
     connection = connections[context.database]
     if is_in_transaction(connection):
@@ -71,23 +70,16 @@ def report_unreached_steps(context: JobContext) -> None:
     if names or any(step.is_unreached for step in steps):
         key = context.id, context._fence_token
         _query_or_none(context, partial(mark_unreached, connection, *key, names))
-    if not names:
-        return
-    if get_settings().strict_steps:
+    if names:
         context._has_unreached_step = True  # noqa: SLF001
         context._step_error = StepError(_explain(context.id, names))
         raise context._step_error
-    # The names may hold personal data.
-    message = "The handler returned without reaching an unfinished step: id=%s name=%s steps=%s"
-    logger.warning(message, context.id, context.name, len(names))
 
 
 def _query_or_none(context: JobContext, query: Callable[[], T]) -> T | None:
     """Return None if a query fails. The handler has succeeded, so that must not fail the job."""
     try:
-        if get_settings().strict_steps:
-            return retry_through_outage(context, query)
-        return retry_write(query, pauses=[0.0])
+        return retry_through_outage(context, query)
     except Error as error:
         message = "The job could not be checked for unfinished steps: id=%s error=%s"
         logger.warning(message, context.id, type(error).__name__)

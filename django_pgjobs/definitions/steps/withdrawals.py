@@ -1,9 +1,9 @@
-"""``FULL_REPLACE``: a superseded workflow and its children start no further step.
+"""A superseded workflow and its children start no further step.
 
-A *workflow* is a job with steps, and its *children* are jobs that it has enqueued. With this
-setting, an enqueue that supersedes a workflow stores a *request* to cancel its children. The
-workflow and those children are then *withdrawn*. A *forward* is a request that has yet to be sent
-to the other shards, where children may be too.
+A *workflow* is a job with steps, and its *children* are jobs that it has enqueued. An enqueue
+that supersedes a workflow stores a *request* to cancel its children. The workflow and those
+children are then *withdrawn*. A *forward* is a request that has yet to be sent to the other
+shards, where children may be too.
 """
 
 from __future__ import annotations
@@ -30,8 +30,6 @@ def is_withdrawn(records: Records) -> bool:
     The journal asks before each step. ``replace`` can't lock a running job's row, so it has no way
     to tell the worker.
     """
-    if not get_settings().full_replace:
-        return False
     if get_settings().shards:
         _forward_requests(records)
     # Requests are rare, and planning the full check costs as much as the rest of a short job.

@@ -21,7 +21,6 @@ from typing import Any, Final
 import psycopg
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
-from ...conf import get_settings
 from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, build_firing
@@ -163,10 +162,8 @@ class Scheduler:
         advance_schedules(connection, updates, now=now)
         pending = Counter(job.queue_name for job in fired if job.is_pending)
         # If a job that is backing off has kept a new time from firing, retry that job early.
-        if get_settings().strict_schedules:
-            retry_times = _find_jobs_to_retry_early(decisions, holders)
-            if retry_times:
-                pending.update(interrupt_backoffs(connection, retry_times, now=now))
+        if retry_times := _find_jobs_to_retry_early(decisions, holders):
+            pending.update(interrupt_backoffs(connection, retry_times, now=now))
         self._wake_workers(connection, pending)
         return fired
 

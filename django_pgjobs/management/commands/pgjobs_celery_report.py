@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 #: Each heading, and whether its differences apply only to pgjobs_worker.
 _SECTIONS: Final = {
     "With celery worker:": False,
-    "Only if pgjobs_worker runs tasks, which --queues and SERVE_CELERY_QUEUES decide:": True,
+    "Only if pgjobs_worker runs tasks, as it does if --queues lists their queues:": True,
 }
 
 _HISTORY: Final = (

@@ -12,7 +12,6 @@ import psycopg
 from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
-from ...conf.defaults import NEWEST
 from ...maintenance.inspector import count_days_ahead
 from ...observability.database.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.database.findings import Check, Finding
@@ -34,10 +33,6 @@ from ..shard_command import ShardCommand
 FINDINGS: Final = 1
 NOT_EXAMINED: Final = 2
 
-_USE_NEWEST_DEFAULTS: Final = (
-    f'Set "DEFAULTS": "{NEWEST}" in PGJOBS for the recommended settings, such as a timeout for '
-    "every job. The settings reference lists what it changes, and what to check first."
-)
 _FORCE_TWO_PHASE_COMMIT: Final = (
     "This database uses Citus, which commits a write to one other node separately from the job "
     "tables. A crash in between can lose a job, or repeat an atomic job's write. To force a "
@@ -69,9 +64,6 @@ class Command(ShardCommand):
             hint = suggest(min(unknown), [check.id for check in checks])
             raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)
         checks = [check for check in checks if check.id not in options["skip"]]
-        # Tips are not findings, because a healthy site's exit code must stay 0 after an upgrade.
-        if get_settings().defaults != NEWEST:
-            tips.append(_USE_NEWEST_DEFAULTS)
         if options["json"]:
             self.stdout.write(json.dumps(as_dict(checks) | {"tips": tips}, indent=2))
         else:

@@ -104,5 +104,3 @@ def _describe(survey: EncryptionSurvey) -> Iterator[str]:
             f"{readable.reason}"
         )
     yield "Errors, progress, meta, tags and keys are never encrypted."
-    if not get_settings().encrypt_results:
-        yield "Results, output, cursors and logs stay readable, because ENCRYPT_RESULTS is off."

@@ -10,7 +10,6 @@ from shutil import get_terminal_size
 from textwrap import fill
 from typing import Any
 
-from ...conf import get_settings
 from ...observability.durations import duration
 from ...observability.status.health_report import report_health
 from ..output import one_line, write_table
@@ -41,8 +40,6 @@ class Command(PrintingCommand):
             self.stdout.write(json.dumps(health, indent=2))
         if not health["is_healthy"]:
             sys.exit(1)
-        if get_settings().health_always_exits:
-            sys.exit(0)
 
     def _print_problems(self, problems: list[str]) -> None:
         if not problems:

@@ -43,7 +43,7 @@ class Command(ServiceCommand):
             action=Many,
             type=queue,
             help="Queues to process, with optional weights, as in critical=5,default=3,bulk. "
-            "Defaults to all queues, except Celery's if PGJOBS['SERVE_CELERY_QUEUES'] is False.",
+            "Defaults to all queues, except those of Celery tasks.",
         )
         parser.add_argument(
             "--exclude-queues",

@@ -11,7 +11,6 @@ from datetime import timedelta
 from typing import Final
 
 from ...administration.access.actors import display_actor_name
-from ...conf import get_settings
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
 from ...store.monitoring.queues import QueueState, QueueWait
@@ -166,14 +165,13 @@ def advice_to_start() -> str:
 
 
 def _advice_to_serve() -> str:
-    if get_settings().serve_celery_queues or not _has_celery_tasks():
+    if not _has_celery_tasks():
         return _(
             "Start a worker with `--queues %(queue)s`, or without `--queues` to serve all queues."
         )
     return _(
         "Start `pgjobs_worker` with `--queues %(queue)s` or, for Celery tasks, `celery worker -Q "
-        "%(queue)s`. Without `--queues`, `pgjobs_worker` skips Celery's queues, because "
-        "`SERVE_CELERY_QUEUES` is False."
+        "%(queue)s`. Without `--queues`, `pgjobs_worker` skips Celery's queues."
     )
 
 

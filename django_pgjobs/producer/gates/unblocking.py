@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from ... import signals
-from ...conf import get_settings
 from ...schema.gate_names import BATCH, GROUP, JOB, LIMIT, SCHEDULE, SUPERSEDED
 from ...states import SUPERSEDED_BY, EndReason, JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs
@@ -69,10 +68,8 @@ def unblock_at_gates(connection: Executor, gates: Mapping[str, int]) -> Unblocke
         for gate in schedules.difference(blocking_schedules):
             del limits[gate]
 
-    # With PROTECT_SHARES, jobs without a tenant get a fixed share of a limit at which many tenants
-    # are waiting.
-    site_share = SITE_SHARE if get_settings().protect_shares else 0.0
-    checked_limits = unblock_limits(connection, limits, site_share=site_share) if limits else []
+    # Jobs without a tenant get a fixed share of a limit at which many tenants are waiting.
+    checked_limits = unblock_limits(connection, limits, site_share=SITE_SHARE) if limits else []
     queues = Counter(queue for limit in checked_limits for queue in limit.queues)
 
     # A limit moves on to the next tenant only when a job starts, and a paused job never starts.

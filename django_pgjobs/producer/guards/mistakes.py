@@ -111,8 +111,6 @@ def warn_got_own_job(job: NewJob, running_id: int) -> None:
     advice = "To run again later, raise Snooze(delay)"
     if policy is None:
         advice += ", or have the handler call using(replace=True)"
-        if not get_settings().unique_next_run:
-            advice += ". See also UNIQUE_NEXT_RUN"
     if policy is None or policy.replaces:
         advice += ". To let this enqueue start another run, pass using(allow_rerun=True)"
     logger.warning(

@@ -22,9 +22,10 @@ from ..options import EnqueueOptions, to_aware_utc
 
 logger = logging.getLogger("django_pgjobs")
 
-_TIME_OPTIONS: Final = ("at", "delay", "expires")
 _CHECKED: Final = (
-    *_TIME_OPTIONS,
+    "at",
+    "delay",
+    "expires",
     "queue",
     "priority",
     "max_attempts",
@@ -64,8 +65,6 @@ def warn_if_replace_ignored_options(
         job = replaced[row.id]
         if ignored := _ignored_by_replace(job, row):
             advice = "To change that, cancel it and enqueue another."
-            if set(ignored) <= set(_TIME_OPTIONS):
-                advice = "Set PGJOBS['FULL_REPLACE'], or call reschedule() for a new time."
             warn_unapplied(
                 job.job_name, ", ".join(ignored), f"Job {row.id} keeps its own. {advice}"
             )
@@ -129,14 +128,8 @@ def _ignored_by_replace(job: NewJob, row: StoredOptions) -> Sequence[str]:
     passed_options = job.given or {}
     old_meta = read_meta(row.meta)
     new_meta = read_meta(job.meta)
-    due = to_aware_utc(row.scheduled_at)
-    expiry = due + job.expires_in if job.expires_in else job.expires_at
-    # sets_time and sets_expiry mean that the replace has copied that option to the job, which it
-    # does only with PGJOBS["FULL_REPLACE"].
+    # A time or an expiry is always applied.
     was_applied = {
-        "at": job.sets_time or job.scheduled_at == due,
-        "delay": job.sets_time,
-        "expires": job.sets_expiry or expiry == (row.expires_at and to_aware_utc(row.expires_at)),
         "queue": job.queue == row.queue,
         "priority": job.priority == row.priority,
         "tags": set(new_meta.get(TAGS, ())) <= set(old_meta.get(TAGS, ())),

@@ -138,7 +138,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         """The handler's return value, or None unless the job is completed.
 
         Raises:
-            ResultNotStored: it could not be stored or rebuilt, and ``EXACT_OUTCOMES`` is on.
+            ResultNotStored: it could not be stored or rebuilt.
             EncryptionKeyMissing: it is encrypted with a key that this process doesn't have.
         """
         state = decode_result(self.id, self._read_details())

@@ -27,13 +27,13 @@ from django.db.models.fields.json import KT
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
+from ...definitions.arguments.payloads import not_stored_reason
 from ...definitions.attempts.encryption import DECRYPTION_ERRORS, RESULT
 from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.attempts.results import (
     raise_if_not_stored,
     rebuild_decrypted_result,
     rebuild_result_or_misfit,
-    why_result_not_stored,
 )
 from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
@@ -155,7 +155,7 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     # Decode the result now, unless that fails or it is typed, which means that it has objects to
     # rebuild, such as dataclasses. In both cases, leave it to decode_result().
     with suppress(ResultNotStored, *DECRYPTION_ERRORS):
-        raise_if_not_stored(job.id, why_result_not_stored(stored))
+        raise_if_not_stored(job.id, not_stored_reason(stored))
         decrypted = RESULT.decrypt(job.id, stored)
         if not is_typed(decrypted):
             return replace(state, result=rebuild_decrypted_result(job.id, decrypted, job.job_name))
@@ -168,7 +168,7 @@ def decode_result(job_id: int, state: JobState) -> JobState:
     if not stored:
         return state
     # Raise ResultNotStored if the row has only a note of why there is no result.
-    raise_if_not_stored(job_id, why_result_not_stored(stored))
+    raise_if_not_stored(job_id, not_stored_reason(stored))
     # A "misfit" stands for a result that no longer fits its type. The handle checks for it.
     rebuild = partial(rebuild_result_or_misfit, job_id, stored, state.name)
     result = _outside_event_loop(rebuild)

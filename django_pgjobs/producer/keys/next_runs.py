@@ -19,9 +19,8 @@ Three functions handle this, in this order:
 3. ``is_key_held_by_running_job`` tells inserting.py to insert a next run although its key is
    taken. A job with ``debounce`` or ``replace`` doesn't need that, since those add a job anyway.
 
-A job has a *key policy* if it uses ``unique_for``, ``debounce`` or ``replace``. A job without one
-gets a next run only with the setting ``UNIQUE_NEXT_RUN``, or with ``using(allow_rerun=True)``.
-Such a next run supersedes nothing, so the running job keeps its retries and steps.
+A job has a *key policy* if it uses ``unique_for``, ``debounce`` or ``replace``. The next run of a
+job without one supersedes nothing, so the running job keeps its retries and steps.
 """
 
 from __future__ import annotations
@@ -32,7 +31,6 @@ from datetime import UTC, datetime, timedelta
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...conf import get_settings
 from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext, rerun_state, running_job
@@ -76,7 +74,7 @@ def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: Enque
         job.may_repeat_caller = _may_loop(job, definition)
     elif _is_later_or_different(job, running, definition, options):
         # The handler or one of its on_commit callbacks is asking for further work.
-        job.may_be_next_run = job.key_policy is None and get_settings().unique_next_run
+        job.may_be_next_run = job.key_policy is None
     elif origin is Origin.COMMIT_HOOK:
         # An on_commit callback from outside the handler is asking for the same work again.
         job.may_repeat_caller = _may_loop(job, definition)

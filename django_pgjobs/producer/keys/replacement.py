@@ -418,7 +418,7 @@ def _record_latest_jobs(
     already_recorded: set[EnqueueRequest],
     may_wait: bool,
 ) -> None:
-    """Write the records of the jobs that supersede their duplicates, and apply ``FULL_REPLACE``.
+    """Write the records of the jobs that supersede their duplicates, and let them take over.
 
     ``already_recorded`` has the requests whose records step 3 has written.
     """

@@ -1,7 +1,6 @@
-"""``FULL_REPLACE``: what becomes of the parents, children and dependents of a superseded job.
+"""What becomes of the parents, children and dependents of a superseded job.
 
-With ``PGJOBS["FULL_REPLACE"]``, a job that supersedes another with the same unique key is its
-*successor*, and takes its place:
+A job that supersedes another with the same unique key is its *successor*, and takes its place:
 
 - It inherits the old job's *parents*, which are the jobs that the old job waited for.
 - The old job's *children*, which it has enqueued as a workflow, are cancelled.
@@ -57,9 +56,7 @@ def take_over_from_superseded(
     if running is not None and running.id in started_ids:
         # A job that replaces itself asks for further work, so its dependents don't move.
         running._has_replaced_itself = True  # noqa: SLF001
-    if not started_ids or not get_settings().full_replace:
-        return
-    if _is_enqueued_by_any(started_ids):
+    if not started_ids or _is_enqueued_by_any(started_ids):
         return
     _cancel_children(connection, started_ids, successor.id)
     if not successor.created:
@@ -87,7 +84,7 @@ def free_keys_of_cancelled_children(
     Raises:
         ContendedKeyError: one of them has finished, or is locked.
     """
-    if not (holders and get_settings().full_replace):
+    if not holders:
         return []
     ids = list(check_children(connection, holders))
     if ids:
@@ -106,8 +103,6 @@ def follow_successors(
     Raises:
         InvalidOption: a successor would have to both succeed and fail.
     """
-    if not get_settings().full_replace:
-        return dependencies
     by_ids: _DependenciesByIds = {
         (job_id, dependency.parent_id): dependency for job_id, dependency in dependencies
     }

@@ -18,7 +18,6 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...conf import get_settings
 from ...definitions.arguments.dict_order import read_key_order
 from ...definitions.attempts.reruns import meta_with_requested_start
 from ...definitions.definition import JobDefinition
@@ -82,9 +81,6 @@ def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOpti
             f"{definition.name} is debounced, so a job that has started is always followed by "
             "another one. Remove if_started and if_missing."
         )
-    # Only with FULL_REPLACE does the existing job also get the time and expiry that are passed.
-    is_full_replace = get_settings().full_replace
-    has_time = options.at is not None or options.delay is not None
     return replace(
         policy or KeyPolicy(),
         replaces=True,
@@ -93,8 +89,8 @@ def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOpti
         # if_missing="skip" never inserts a job, so it implies if_started="skip".
         if_started=options.if_started or options.if_missing or "enqueue",
         may_create=options.if_missing != "skip",
-        sets_time=is_full_replace and has_time,
-        sets_expiry=is_full_replace and options.expires is not None,
+        sets_time=options.at is not None or options.delay is not None,
+        sets_expiry=options.expires is not None,
     )
 
 

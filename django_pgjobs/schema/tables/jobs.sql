@@ -284,8 +284,7 @@ CREATE TABLE job_attempts_default PARTITION OF job_attempts DEFAULT;
 
 -- The options of each job name, for enqueueing without the job's code.
 --
--- Workers and `migrate` write it. An option that is null doesn't apply. Without `SQL_DECLARED_OPTIONS`, all are null
--- except a `max_attempts` of 1.
+-- Workers and `migrate` write it. An option that is null doesn't apply.
 CREATE TABLE pgjobs_declarations (
     job_name         text  NOT NULL,
     queue_name       text,

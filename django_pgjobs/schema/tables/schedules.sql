@@ -50,8 +50,7 @@ CREATE TABLE cron_schedules (
     -- No scheduled time before start_at or after end_at fires. The start of an interval is in cron_expression.
     start_at         timestamptz,
     end_at           timestamptz,
-    -- True if the runs wait for each other although overlap is 'allow'. That happens with STRICT_SCHEDULES, if the
-    -- declaration sets no overlap.
+    -- True if the runs wait for each other although overlap is 'allow', because the declaration sets no overlap.
     one_at_a_time    boolean,
     -- With catch_up = 'collapse', the missed times that have not been passed to a job yet. The model
     -- has no field for it.

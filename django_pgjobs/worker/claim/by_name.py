@@ -211,9 +211,7 @@ class ByNameClaimer:
 
     def _start_searching(self) -> None:
         """Schedule a first search, unless a claim by name could never help this worker."""
-        # It helps if FAIR_NAMES shares the slots among names, or if jobs use several pools.
-        has_choice = self.context.settings.fair_names or len(self.context.capacity.used_pools) > 1
-        if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
+        if self._search_at == inf and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
 
     def _stop_searching(self) -> None:
@@ -230,12 +228,8 @@ class ByNameClaimer:
     def _could_take_a_job(self) -> bool:
         """Return whether the pools could take a job that a search might find."""
         capacity = self.context.capacity
-        served = self.context.order.served
         has_room = any(map(capacity.room_in, capacity.used_pools))
-        if self.context.settings.fair_names:
-            return has_room or any(map(capacity.find_express_pool, capacity.used_pools))
-        # Without FAIR_NAMES, only a queue that the ordinary claim skips needs a claim by name.
-        return has_room and capacity.with_room(served) != served
+        return has_room or any(map(capacity.find_express_pool, capacity.used_pools))
 
     def _search_if_due(self) -> None:
         """List the next jobs, schedule the next search, and note whether the list has a plan."""
@@ -270,11 +264,8 @@ class ByNameClaimer:
         for job in list_next_jobs(connection, after, walked=MAX_TENANTS, default_weight=weight):
             pages[job.queue].append(job)
         for queue, page in pages.items():
-            if context.settings.protect_shares and _is_crowd(page):
-                # Always list the jobs without a tenant, even if it isn't their turn.
-                jobs = add_site_jobs(context, page)
-            else:
-                jobs = page
+            # In a crowd, always list the jobs without a tenant, even if it isn't their turn.
+            jobs = add_site_jobs(context, page) if _is_crowd(page) else page
             for job in jobs:
                 by_queue = self._next_jobs_by_pool.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
@@ -344,11 +335,10 @@ class ByNameClaimer:
             ]
 
         listed = self._next_jobs_by_pool[pool]
-        is_fair = self.context.settings.fair_names
         backlogs = []
         for queue in self.context.order.rank(listed):
             if jobs := usable(listed[queue]):
-                candidates = usable(find_candidates(listed[queue])) if is_fair else []
+                candidates = usable(find_candidates(listed[queue]))
                 backlogs.append(_Backlog(pool, queue, jobs, candidates))
         return backlogs
 

@@ -35,7 +35,7 @@ class QueueShares:
         order = self.context.order
         order.at_fair_share.clear()
         self._jobs_to_fill_share.clear()
-        if not self.context.settings.protect_shares or order.is_strict:
+        if order.is_strict:
             return
         # A claim that finds a queue empty ends its backlog.
         backlogged = order.backlogged & order.served
@@ -51,8 +51,7 @@ class QueueShares:
 
     def after_claim(self, jobs: list[ClaimedJob]) -> None:
         """Note the jobs that a claim has taken from one queue."""
-        if self.context.settings.protect_shares:
-            self._latest_job_names[jobs[-1].queue_name] = jobs[-1].job_name
+        self._latest_job_names[jobs[-1].queue_name] = jobs[-1].job_name
 
     def limit(self, queue: str, room: int) -> int:
         """Return how much of a pool's ``room`` one claim may fill from ``queue``."""

@@ -34,9 +34,7 @@ class SiteShare:
         """Claim ``SITE_SHARE`` site jobs for each job of the crowd since the site's last turn."""
         context = self.context
         jobs_due = int(walk.jobs_since_site_turn * SITE_SHARE)
-        if not jobs_due or not context.settings.protect_shares:
-            return []
-        if monotonic() < walk.site_empty_until:
+        if not jobs_due or monotonic() < walk.site_empty_until:
             return []
         walk.jobs_since_site_turn = 0
         if self._holds_enough(queue, context.pool_of(walk.last_crowd_job_name)):

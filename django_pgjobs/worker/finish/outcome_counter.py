@@ -28,7 +28,6 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ...conf import get_settings
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import (
     Breaker,
@@ -328,14 +327,14 @@ def _update_streaks(connection: psycopg.Connection[Any], counts: Mapping[str, _C
         if subject.startswith(BREAKER) and (count.successes or count.failed_jobs)
     }
     # A subject with a success and no failed job is included, which ends its streak.
-    if failed and get_settings().isolate_failures:
+    if failed:
         update_streaks(connection, failed)
 
 
 def _open_breakers(connection: psycopg.Connection[Any]) -> None:
     """Open the breakers whose jobs have failed too often."""
     for breaker in read_breakers(connection):
-        change = due_change(breaker, isolates=get_settings().isolate_failures)
+        change = due_change(breaker)
         if change and change.state == "open" and change_breaker(connection, change):
             logger.warning("breaker opened: name=%r reason=%r", breaker.name, change.reason)
 

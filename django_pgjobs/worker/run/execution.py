@@ -51,7 +51,6 @@ from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.reruns import find_rerun_error
-from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
@@ -128,8 +127,7 @@ class _BaseExecution:
         installed_project_packages()
         warn_of_unsafe_reads()
         _track_commit_hooks()
-        if has_exact_outcomes():
-            track_rollbacks()
+        track_rollbacks()
 
     def _find_definition_or_requeue(self, chunk: Chunk) -> JobDefinition | None:
         """Return the definition to run, or requeue the jobs and return None."""

@@ -73,14 +73,6 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
 -- on_failure hook, which could undo the predecessor's work. The predecessor's outcome decides about the hook.
 @is_unfinished(@predecessor_of(@job))
 
--- standing_by_for(id): an array of the unfinished jobs whose predecessor is this one.
-ARRAY(
-    SELECT edge.job_id
-    FROM job_dependencies AS edge
-    WHERE edge.parent_id = @id
-        AND (SELECT @predecessor_of(waiter) FROM jobs_active AS waiter WHERE waiter.id = edge.job_id) = @id
-)
-
 -- hooks_of_parents(id): `parent_id` and `hook_id` of each on_failure hook that a job's parents have enqueued since.
 -- Once a parent is deleted, its outcome is saved in all of its dependencies, so each would look like a hook.
 (

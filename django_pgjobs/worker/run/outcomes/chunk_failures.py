@@ -20,7 +20,6 @@ from datetime import timedelta
 from random import Random
 from typing import Final
 
-from ....conf import get_settings
 from ....definitions.attempts.chunk_splits import Split, Verdict, halve, read_split, take_samples
 from ....definitions.attempts.chunks import ChunkedJob
 from ....definitions.attempts.context import is_final_error
@@ -42,8 +41,7 @@ def isolate_failure(
 ) -> UnsuccessfulEnding:
     """Return an ending that doesn't count ``failure`` if another job may have caused it."""
     job = attempt.context
-    is_chunked_failure = isinstance(job, ChunkedJob) and failure.outcome in FAILURES
-    if not (is_chunked_failure and get_settings().isolate_failures):
+    if not (isinstance(job, ChunkedJob) and failure.outcome in FAILURES):
         return failure
     split = read_split(attempt.job.meta)
     if split and split.verdict:

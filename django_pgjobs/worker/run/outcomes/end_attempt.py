@@ -36,7 +36,6 @@ from ....definitions.attempts.context import (
 )
 from ....definitions.attempts.encryption import RESULT
 from ....definitions.attempts.errors import error_message_text
-from ....definitions.attempts.results import has_exact_outcomes
 from ....definitions.attempts.typed_results import encode_returned
 from ....definitions.pools import CHILD_POOLS
 from ....outcomes import Retry
@@ -136,9 +135,8 @@ def build_success(attempt: Attempt, result: Any) -> Success:
     """Return the outcome of an attempt whose handler returned ``result``. Never raises."""
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
-    outcome.has_finished_work = _has_run_to_end(attempt)
-    # With PGJOBS["EXACT_OUTCOMES"], finished work counts even if the job was cancelled meanwhile.
-    outcome.overrides_cancellation = outcome.has_finished_work and has_exact_outcomes()
+    # Finished work counts even if the job was cancelled meanwhile.
+    outcome.overrides_cancellation = _has_run_to_end(attempt)
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
     try:
         if result is not None:
@@ -183,16 +181,12 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     if not isinstance(outcome, Success) or attempt.lifecycle.is_external:
         return False
     definition = attempt.definition
-    # Without PGJOBS["EXACT_OUTCOMES"], ignore whether the handler has checked for a request to
-    # stop. Assume that it has if it could: if it takes a context, or runs a chunk.
-    if not has_exact_outcomes():
-        return definition is None or bool(definition.takes_context or definition.chunk)
     if definition is not None and definition.atomic:
         # Its success has been committed with its work, so it stands. See atomic.py.
         return False
     # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
     has_any_seen_stop = any(has_seen_stop(member.context) for member in attempt.chunk)
-    # With EXACT_OUTCOMES, overrides_cancellation is the result of _has_run_to_end().
+    # overrides_cancellation is the result of _has_run_to_end().
     ran_to_end = outcome.overrides_cancellation
     return has_any_seen_stop or not ran_to_end
 

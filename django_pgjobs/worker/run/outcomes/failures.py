@@ -299,7 +299,7 @@ def _ending_if_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsuccessf
     """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
 
     The job is requeued, because a deploy may fix that. But a validator may always reject the
-    arguments, so with ``EXACT_TYPES`` the job is dead once its free retries are used up.
+    arguments, so the job is dead once its free retries are used up.
     """
     definition = attempt.definition
     # A Typed is the stored data of an argument that has yet to be rebuilt as an object.
@@ -308,7 +308,7 @@ def _ending_if_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsuccessf
     job = attempt.job
     problem = describe_unbuilt(error)
     retry = next_free_retry(attempt.context, UNBUILT)
-    if not retry.is_allowed and get_settings().exact_types:
+    if not retry.is_allowed:
         return UnsuccessfulEnding(
             id=job.id,
             fence_token=job.fence_token,
@@ -319,13 +319,6 @@ def _ending_if_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsuccessf
             traceback=format_traceback(error),
             fingerprint=_fingerprint(definition, error),
         )
-    if retry.is_first_over_limit:
-        message = (
-            "The job's arguments still can't be rebuilt after %s retries, and it is requeued "
-            "without limit. With PGJOBS['EXACT_TYPES'], it would be dead now, and could be "
-            "redriven: id=%s name=%s"
-        )
-        log(logging.WARNING, message, retry.number - 1, job.id, job.job_name)
     ending = _requeue_until_upcast(attempt, class_path(error), problem)
     return replace(ending, outages=retry.counts)
 

@@ -1,8 +1,8 @@
 """Decide whether a handler that calls ``sys.exit(0)`` has succeeded.
 
-With ``PGJOBS["EXACT_OUTCOMES"]`` it has, as under cron. But the exit is an exception, so on its
-way out it may roll back an ``atomic`` block, or leave a step or a chunk unfinished. The job then
-fails, because it hasn't done its work.
+Usually it has, as under cron. But the exit is an exception, so on its way out it may roll back an
+``atomic`` block, or leave a step or a chunk unfinished. The job then fails, because it hasn't done
+its work.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ....definitions.attempts.chunks import ChunkedJob
 from ....definitions.attempts.context import mark_final_error
-from ....definitions.attempts.results import has_exact_outcomes
 from ....definitions.steps.journal import Journal
 from ...attempts import Attempt
 
@@ -54,7 +53,7 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
     """
     first = chunk[0]
     is_zero = error.code is None or (isinstance(error.code, int) and error.code == 0)
-    if not (is_zero and has_exact_outcomes()):
+    if not is_zero:
         return False
     # The worker itself stops handlers with SystemExit, after a timeout or a request to stop.
     if first.handler_context._is_cut_short:
