@@ -1,7 +1,7 @@
 """Class decorators that let one release load another's pickles, as from a cache in a deploy.
 
 They go above ``@dataclass``, which overwrites a class's own ``__setstate__`` before Python 3.11.4.
-The pickles name nothing in this module, because older releases don't have it.
+The pickles name nothing in this module, so that it is free to change.
 """
 
 from __future__ import annotations

@@ -10,14 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
-from functools import partial
-from typing import Any, Final, Literal, NoReturn, Self, SupportsIndex, TypeAlias
+from typing import Any, Final, Literal, NoReturn, Self, TypeAlias
 
 from django.db.models import Model
 from django.utils import timezone
 
 from ..adapters.pickles import unpickled_with_defaults
-from ..definitions.arguments.attributes import ADDED_FIELD, constructor_inputs
+from ..definitions.arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
@@ -171,14 +170,6 @@ class UnsuccessfulFilter(_Filter):
         _check_text("error_classes", self.error_classes)
         if self.fault not in (None, "site"):
             raise OperationError(f"fault must be 'site' or None, not {self.fault!r}.")
-
-    def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
-        has_newer_fields = self.error_classes or self.fault
-        if has_newer_fields and type(self) is UnsuccessfulFilter:
-            # Pickle it as a call with keywords, which fails in a release without these fields. If
-            # it were pickled by position, that release would drop them and select more jobs.
-            return partial(UnsuccessfulFilter, **constructor_inputs(self)), ()
-        return object.__reduce_ex__(self, protocol)
 
     def find(
         self,

@@ -28,7 +28,6 @@ from ..parsing.suggestions import nearest
 from ..store.breakers import DeclaredBreaker
 from ..store.gates.admission import DeclaredLimit
 from ..store.gates.hooks import DeclaredHook
-from .arguments.old_workers import GUARD_NAME
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
 from .schedules.declaration import Schedule
@@ -353,15 +352,11 @@ def _declared_hook(
 ) -> DeclaredHook:
     if hook is None:
         return DeclaredHook(job_name=job_name)
-    # The arguments that the hook inherits, or None for all.
-    arguments = hook.parameters
-    if arguments:
-        # This entry makes older workers requeue a payload that they can't read.
-        arguments = (*arguments, GUARD_NAME)
     return DeclaredHook(
         job_name=job_name,
         hook_name=hook.name,
-        arguments=arguments,
+        # The arguments that the hook inherits, or None for all.
+        arguments=hook.parameters,
         queue=hook.queue or queue,
         priority=hook.priority,
         max_attempts=hook.max_attempts or max_attempts,

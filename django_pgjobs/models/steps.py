@@ -110,7 +110,7 @@ def is_unfinished() -> Q:
 
 def unreached_steps() -> QuerySet[JobStep]:
     """Return the unfinished steps that their handlers have returned without reaching."""
-    # A worker of an older release may have finished the step since, and left the mark.
+    # In the rows of older releases, a finished step may have the mark too.
     return JobStep.objects.filter(is_unfinished(), unreached_at__isnull=False)
 
 

@@ -45,13 +45,6 @@ class HashedTenant(int):
         tenant.key = key
         return tenant
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        # A process of an earlier release may load the pickle, and doesn't have this class.
-        return int, (int(self),)
-
-    def __deepcopy__(self, memo: object) -> Self:
-        return self
-
 
 def tenant_number(key: str | UUID) -> int:
     """Convert a key, such as a UUID or a schema name, to an id for ``using(tenant=…)``.

@@ -230,7 +230,7 @@ WHERE finished.status = 'completed'
 -- fence_tokens  bigint[]  one per id
 -- worker_id     text
 --
--- A force stop records the attempt with the error class of a lost lease, which every release understands,
+-- A force stop records the attempt with the error class of a lost lease,
 -- but with the outcome cancelled. The reaper always writes the outcome lost.
 --
 -- Returns `fence_token` of each. LIMIT forces one index lookup per attempt.

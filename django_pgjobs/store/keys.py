@@ -310,8 +310,7 @@ def keep_latest(
     names that begin with the key's hash:
 
     - Without peers, one row named "HASH" has the job's id.
-    - With peers, that row is named "HASH all", and a row "HASH ID" exempts each peer. Older
-      releases read only "HASH", and would cancel the peers.
+    - With peers, that row is named "HASH all", and a row "HASH ID" exempts each peer.
     """
     # Keep the record for as long as a superseded job could be redriven.
     policy = KeyPolicy(period=redrive_period())

@@ -93,7 +93,7 @@ class Declarations:
                 self._unstored_hooks = []
         if self._unstored_options:
             with suppress(errors.LockNotAvailable):
-                # A role with the grants of an older release leaves this to migrate.
+                # Without REQUIRE_GRANTS, the role may lack this grant. Then migrate stores them.
                 with suppress(errors.InsufficientPrivilege):
                     store_declarations(connection, self._unstored_options)
                 self._unstored_options = []

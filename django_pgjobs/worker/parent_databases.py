@@ -33,7 +33,7 @@ def send_databases(child: Popen[bytes]) -> None:
 
 def receive_databases() -> dict[str, Any]:
     """Return what the parent has sent, and leave standard input empty."""
-    # One line, because a fork of the parent may keep the pipe open. Older releases send nothing.
+    # One line, because a fork of the parent may keep the pipe open. A dead parent sends nothing.
     with open(0, "rb", closefd=False) as pipe:
         databases: dict[str, Any] = json.loads(pipe.readline() or "{}")
     empty_standard_input()

@@ -11,8 +11,8 @@ from typing import Any, Final
 from django.db.models import QuerySet
 from django.http import StreamingHttpResponse
 
+from ...definitions.arguments.guards import unguard_payload
 from ...definitions.arguments.masking import redact_arguments
-from ...definitions.arguments.old_workers import unguard_payload
 from ...models import BulkAct
 
 #: The maximum number of rows in a file.

@@ -21,8 +21,8 @@ from ...celery.display import mask_secrets, summarize
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
 from ...definitions.arguments.files import referenced_files
+from ...definitions.arguments.guards import unguard_payload
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
-from ...definitions.arguments.old_workers import unguard_payload
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import decode_progress
 from ...exceptions import UndecodablePayload

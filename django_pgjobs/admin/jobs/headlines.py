@@ -131,7 +131,7 @@ def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> tim
     # The baseline is the progress from which to measure the speed, and when it was reported.
     baseline = job.baseline
     baseline_at = job.baseline_at
-    # Workers of older releases store no baseline, so the row may have an earlier attempt's.
+    # The row may have the baseline of an earlier attempt.
     if baseline is not None and baseline_at and job.locked_at and baseline_at >= job.locked_at:
         work_done = progress.current - baseline
         time = running - (baseline_at - job.locked_at)

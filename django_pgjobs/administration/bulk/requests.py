@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict
 from datetime import datetime
-from itertools import islice
 from typing import Any, Final
 
 from django.db import transaction
@@ -31,8 +30,6 @@ from ..filters import (
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
-    may_have_more,
-    search,
 )
 from ..operations.reasons import check_reason
 from .kinds import KINDS
@@ -47,12 +44,6 @@ _TIME_FIELDS: Final = ("since", "until")
 
 #: The number of job ids listed in the subject of the audit entry.
 _MAX_SUBJECT_IDS: Final = 10
-
-#: The fields of a filter that processes of version 0.10 can't read.
-_NEWER_FIELDS: Final = frozenset({"error_classes", "fault"})
-
-#: The most batches to search for the jobs of a filter that has those fields.
-_LISTED_BATCHES: Final = 10
 
 
 def ask(
@@ -90,13 +81,6 @@ def ask(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
     tenants = _matchable_tenants(actor, wanted)
-    stored_filter = to_json(wanted)
-    stored_options = dict(options or {})
-    # If version 0.10 can't read the filter, put a list of the matching jobs in the column that it
-    # reads, and keep the real filter in the options.
-    if act == "redrive" and (chosen := _list_jobs_for_older_releases(wanted, tenants)):
-        stored_options["filter"] = stored_filter
-        stored_filter = to_json(chosen)
     with transaction.atomic(using=get_connection().alias):
         entry = record(
             actor,
@@ -112,8 +96,8 @@ def ask(
             act=act,
             asked_by=actor_name(actor),
             reason=reason,
-            wanted=stored_filter,
-            options=stored_options,
+            wanted=to_json(wanted),
+            options=dict(options or {}),
             tenants=None if tenants is None else sorted(tenants),
             total=total,
             until_id=read_last_id(get_connection()),
@@ -122,24 +106,12 @@ def ask(
     return row
 
 
-def _list_jobs_for_older_releases(
-    wanted: JobFilter, tenants: frozenset[int] | None
-) -> ChosenJobs | None:
-    """Return the jobs of a filter that 0.10 can't read, unless there are too many to search.
-
-    The admin overview of 0.10 fails on a redrive that stores such a filter. Leaving out the newer
-    fields would make that version's maintenance process redrive jobs that nobody selected.
-    """
-    if _NEWER_FIELDS.isdisjoint(_filter_values(wanted)):
-        return None
-    batches = list(islice(search(get_connection(), wanted, tenants=tenants), _LISTED_BATCHES))
-    if may_have_more(batches[-1]):
-        return None
-    return ChosenJobs(tuple(job_id for batch in batches for job_id in batch.ids))
-
-
 def requested_filter(action: BulkAct) -> JobFilter:
-    """Return the requested filter, even if the ``wanted`` column has a list of its jobs."""
+    """Return the requested filter.
+
+    A redrive that 0.14.4 or an earlier release has stored may have it in ``options``, and a list
+    of its jobs in ``wanted``.
+    """
     return from_json(action.options.get("filter", action.wanted))
 
 
@@ -221,7 +193,7 @@ def from_json(stored: Mapping[str, Any]) -> JobFilter:
 def _filter_values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
     """Return the fields of a filter that are set, with times in ISO 8601 format."""
     values = {name: value for name, value in asdict(wanted).items() if value is not None}
-    # ``all`` is not a condition, and the maintenance process of an older release would reject it.
+    # ``all`` is not a condition, so it is not stored.
     values.pop("all", None)
     return {
         name: value.isoformat(timespec=timespec) if isinstance(value, datetime) else value

@@ -1,7 +1,7 @@
 """Synchronize the schedules that are declared in code to the database, at deploy time.
 
 ``migrate``, ``pgjobs_schedules --sync`` and development servers do this. Other processes only
-compare, because they may be running without the project's code, or with an older release.
+compare, because they may be running without the project's code, or with an outdated copy.
 
 A schedule's *key* is its name and its tenant id. A row's ``owner`` is the codebase that declares
 it, and is empty if it was created at run time. A row that is no longer declared is *removed*: it

@@ -94,7 +94,7 @@ def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str
     Unchanged times are left out: the table's trigger would treat another spelling of them as a
     change, and restart the schedule.
     """
-    # Leaving them out also suits an older schema, which has only cron_expression of these.
+    # Leaving them out also suits a data migration that runs before ours add the later three.
     unchanged = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
     values = {name: value for name, value in written.items() if name not in unchanged}
     return values | {"next_run_at": None}

@@ -57,8 +57,8 @@ _ROLLBACK_GRACE: Final = 0.25
 def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: str = "") -> bool:
     """Cancel a running job immediately. Return False if it isn't running.
 
-    The attempt is recorded as a lost lease, so that a worker of any release interrupts its
-    handler as far as it can, and the fencing check rejects its outcome.
+    The attempt is recorded as a lost lease, so that the worker interrupts its handler as far as
+    it can, and the fencing check rejects its outcome.
 
     With ``run_again``, the same transaction redrives the job. Nothing else ever sees it cancelled,
     so its dependents keep waiting, and it keeps its position in its group.

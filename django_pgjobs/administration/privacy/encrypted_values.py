@@ -24,7 +24,7 @@ from django.db.models.functions import Cast
 
 from ...definitions.arguments.codec import NOT_STORED_TAG
 from ...definitions.arguments.encryption import ENCRYPTED_MARK
-from ...definitions.arguments.old_workers import unguard_value
+from ...definitions.arguments.guards import unguard_value
 from ...definitions.attempts.encryption import (
     CURSOR,
     DECRYPTION_ERRORS,

@@ -33,7 +33,7 @@ from ...definitions.arguments.encryption import (
     reencrypt_arguments,
 )
 from ...definitions.arguments.files import read_remaining_files, referenced_files, write_files
-from ...definitions.arguments.old_workers import unguard_payload, unguard_value
+from ...definitions.arguments.guards import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, not_stored_reason
 from ...definitions.attempts.encryption import (
     DECRYPTION_ERRORS,
@@ -391,8 +391,7 @@ def _encrypted_payload(
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     stored = ordered_payload(row)
-    # Remove the extra argument that makes older workers requeue a job that they can't read. Then
-    # load the large arguments that are stored in files.
+    # Load the large arguments that are stored in files.
     payload, file_problems = read_remaining_files(unguard_payload(stored))
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
     policy = current_pass.get_policy(row.job_name)

@@ -27,8 +27,8 @@ COLLECTIONS: Final = (list, tuple, set, frozenset)
 #: Stands for an attribute or an item that doesn't exist.
 ABSENT: Final[Any] = object()
 
-#: Metadata for a field that was added to a released dataclass. Its default isn't stored, so older
-#: workers can rebuild the object, and its unique key stays the same.
+#: Metadata for a field that was added to a released dataclass. Its default isn't stored, so that
+#: the unique key of a stored job stays the same.
 ADDED_FIELD: Final = {"django_pgjobs": "added"}
 
 

@@ -52,9 +52,9 @@ class Misfit(TypeError):
 class Builder:
     """Builds one argument or result by the default rules.
 
-    Workers of 0.9 read the same data, so this must give the same object as they do. If it accepted
-    more, the data of a waiting job could fit an earlier alternative of its union, and arrive as
-    another class. Extend LenientBuilder instead.
+    These rules are part of the stored format. If they accepted more, the data of a waiting job
+    could fit an earlier alternative of its union, and arrive as another class. Extend
+    LenientBuilder instead.
     """
 
     def __init__(self, *, former: FormerFields | None = None) -> None:
@@ -284,8 +284,8 @@ def _find_choice(data: Any, choices: tuple[Any, ...]) -> Any:
 def _has_kept_data(stored: Any, rebuilt: Any) -> bool:
     """Return False if a model has ignored stored data, as it would after a field's rename."""
     if isinstance(rebuilt, Unhashables):
-        # A worker of 0.9 fails on a set of objects or a dict with objects as keys, and would try
-        # the next alternative of a union. We must do the same.
+        # By the default rules, a set of objects or a dict with objects as keys doesn't fit, so
+        # such data belongs to a later alternative of a union.
         return False
     if isinstance(stored, dict) and isinstance(rebuilt, dict):
         has_keys = set(map(str, stored)) <= set(map(str, rebuilt))

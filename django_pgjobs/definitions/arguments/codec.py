@@ -35,7 +35,7 @@ _MAX_INT_BITS: Final = 14_000
 #: Suffix for a naive time that is the second occurrence of a repeated time (DST).
 _FOLD: Final = "[fold=1]"
 
-#: Replaces a result that couldn't be stored. It also wraps results that old releases can't read.
+#: Replaces a result that couldn't be stored. It also wraps typed and guarded results.
 NOT_STORED_TAG: Final = "$unkept"
 #: The data of a pydantic model, a dataclass or an enum member. See ``Typed``.
 TYPED: Final = "$typed"
@@ -366,6 +366,16 @@ def split_tag(encoded: Any) -> tuple[str | None, Any]:
     return None, encoded
 
 
+def has_collection_tag(encoded: Any) -> bool:
+    """Return whether an encoded value contains a tuple, a set or a dict with integer keys."""
+    tag, content = split_tag(encoded)
+    if isinstance(content, dict):
+        content = list(content.values())
+    return tag in COLLECTION_TAGS or (
+        isinstance(content, list) and any(map(has_collection_tag, content))
+    )
+
+
 def _decode_items(items: Any) -> list[Any]:
     # Typed JSON such as MongoDB's {"$set": {…}} must not be taken for a set.
     if type(items) is not list:
@@ -415,7 +425,7 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     FROZENSET: lambda items: frozenset(_decode_items(items)),
     INT_KEYS: lambda items: {_read_key(key): from_json(element) for key, element in items.items()},
     # A string is the reason why a result wasn't stored, and decodes to None. A list or a dict is
-    # the result itself, wrapped by old_workers.guard_result.
+    # the result itself, in a guard: see guards.py.
     NOT_STORED_TAG: lambda content: (
         from_json(content) if isinstance(content, list | dict) else None
     ),

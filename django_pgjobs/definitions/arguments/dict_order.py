@@ -10,8 +10,8 @@ of equal lists is written once, with a count: ``"1,0 2,0,1*500"``.
 Meta is never encrypted, so the entry contains no names or values. It doesn't look inside an
 encrypted argument or a file either: these are stored as text, which keeps its order.
 
-SQL and older releases may change a payload and leave the entry. An entry that no longer fits is
-ignored, and no entry can add, drop or change a value.
+SQL may change a payload and leave the entry. An entry that doesn't fit is ignored, and no entry
+can add, drop or change a value.
 """
 
 from __future__ import annotations

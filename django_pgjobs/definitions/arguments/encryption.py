@@ -29,7 +29,7 @@ from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..registry import registry
 from .dict_order import read_key_order, restore_order
 from .files import FILE_MARK, read_files, referenced_files
-from .old_workers import unguard_payload
+from .guards import unguard_payload
 from .payloads import decode_payload, decode_stored, encode
 
 if TYPE_CHECKING:

@@ -38,7 +38,7 @@ from ...exceptions import InvalidPayload
 from .attributes import COLLECTIONS, to_data
 from .codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
 from .encrypted_filters import reads_arguments
-from .old_workers import GUARD_NAME
+from .guards import GUARD_NAME
 from .order_lookups import ORDER_LOOKUPS
 from .text_lookups import TEXT_LOOKUPS
 
@@ -113,8 +113,7 @@ class PayloadExact(JSONExact):
         if keys or not _is_arguments(self.rhs):
             return self.as_sql(compiler, connection)
         sql, params = column
-        # Nothing may remain after removing the given arguments and the entry that we add for older
-        # workers.
+        # Nothing may remain after removing the given arguments and a guard: see guards.py.
         others = f"CASE jsonb_typeof({sql}) WHEN 'object' THEN {sql} - %s::text[] END = '{{}}'"
         has_no_others = others, (*params, *params, [*self.rhs, GUARD_NAME])
         equal = [_equals(column, [name], [value]) for name, value in self.rhs.items()]

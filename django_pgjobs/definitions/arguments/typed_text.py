@@ -31,8 +31,7 @@ from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
 from .catalogs import underlying_type
-from .codec import TYPED, EnteredFloat, Typed, untagged
-from .old_workers import needs_guard
+from .codec import TYPED, EnteredFloat, Typed, has_collection_tag, untagged
 from .payloads import decode_stored, encode_value
 from .signatures import parameter_annotation, read_signature
 
@@ -76,8 +75,9 @@ def format_input_text(value: Any) -> str:
 def display(value: Any) -> str:
     """Return text for reading only. Tuples, sets and integer keys appear as in Python."""
     text = format_input_text(value)
-    # needs_guard() finds the type tags of those values, such as {"$tuple": …}, which read badly.
-    return repr(value) if not isinstance(value, str) and needs_guard(text) else text
+    # The type tags of those values, such as {"$tuple": …}, read badly.
+    may_have_tags = "$" in text and not isinstance(untagged(value), str)
+    return repr(value) if may_have_tags and has_collection_tag(json.loads(text)) else text
 
 
 def read_argument(function: Callable[..., Any], name: str, text: str, current: Any = None) -> Any:

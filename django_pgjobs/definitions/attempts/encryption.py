@@ -31,7 +31,7 @@ DECRYPTION_ERRORS: Final = (EncryptionKeyMissing, UndecodablePayload)
 
 _ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 
-#: A prefix that no serializer accepts, so a release that can't decrypt the rest raises an error.
+#: A prefix that no serializer accepts, so a reader that doesn't decrypt the rest raises an error.
 _CELERY_PREFIX: Final = b"\xc1pgjobs-encrypted:"
 
 

@@ -6,15 +6,14 @@ returned ``Receipt(id=7)`` is stored as::
 
     {"$unkept": {"$unkept": {"id": 7}}}
 
-A key that starts with ``$`` is a type *tag*. An argument would get the tag ``$typed``, but older
-releases can't read a result with a tag that they don't know. They do know ``$unkept``: releases
-from 0.7 on unwrap both layers and get the data. No other result has two layers, so a returned dict
-stays a dict. Three more rules serve those older releases:
+A key that starts with ``$`` is a type *tag*. Where an argument has the tag ``$typed``, a result
+has two layers of ``$unkept``. No other result has two layers, so a returned dict stays a dict.
+Inside them, the format has three more rules:
 
 - The object's notes, if it has any, are in one more key of the data, ``$notes``.
-- They can't unwrap a scalar, so it is *boxed* as ``{"$value": <data>}``. So is a list with notes.
-- They don't know the tag ``$pairs``, for a dict with keys of any type. It is replaced by
-  ``$unkept``, so they get a list of pairs.
+- A scalar is *boxed* as ``{"$value": <data>}``, because ``$unkept`` with a string says why a
+  result wasn't stored. So is a list with notes.
+- The tag ``$pairs``, for a dict with keys of any type, is replaced by ``$unkept``.
 """
 
 from __future__ import annotations
@@ -34,6 +33,7 @@ from ...exceptions import InvalidPayload, PayloadTooLarge
 from ..arguments.attributes import has_fields
 from ..arguments.catalogs import get_catalog
 from ..arguments.codec import NOT_STORED_TAG, PAIRS, TYPED, Typed, split_tag, to_json
+from ..arguments.guards import unguard_result
 from ..arguments.objects import (
     add_fields_note,
     classes_in,
@@ -41,7 +41,6 @@ from ..arguments.objects import (
     rebuild_enum_members,
     to_storable,
 )
-from ..arguments.old_workers import unguard_result
 from ..arguments.payloads import decode_stored, encode, encode_result
 from ..arguments.signatures import parameter_annotation, read_signature
 
@@ -80,7 +79,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
 
 
 def _encode_typed(typed: Typed, max_bytes: int) -> str:
-    # Encode it like an argument, and then replace its tags by those that older releases know.
+    # Encode it like an argument, and then replace its tags by those of a result.
     text = encode_result(Typed(_merge_notes(typed)), max_bytes=max_bytes)
     encoded = json.loads(text)[TYPED]
     return encode({NOT_STORED_TAG: {NOT_STORED_TAG: _replace_tag(encoded, PAIRS, NOT_STORED_TAG)}})

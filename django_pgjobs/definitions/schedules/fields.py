@@ -1,7 +1,6 @@
 """Validate the fields of a cron expression, and rewrite the forms that croniter misreads.
 
-Other forms keep their spelling. The result means the same to every supported version of croniter,
-and so to the maintenance process of an earlier release.
+Other forms keep their spelling. The result means the same to every supported version of croniter.
 
 A *part* is one comma-separated item of a field. Here, a *step* is the number after a slash, as in
 ``*/5``.

@@ -33,7 +33,7 @@ from ...store.connections.blocking import read_outside_event_loop
 from ...store.schedules import Firing, find_timezone
 from ..arguments.dict_order import describe_key_order
 from ..arguments.encryption import decrypt_for_keys, encrypted_names
-from ..arguments.old_workers import guard_payload
+from ..arguments.guards import GUARD_NAME
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
 from .declaration import Schedule
@@ -51,7 +51,7 @@ class Defaults:
 
 
 class _Origin(TypedDict, total=False):
-    """What a slot knows from its job. A dict, so that any release can unpickle it."""
+    """What a slot knows from its job. A dict, so that pickles name no other class."""
 
     timezone: str | None
     requested_at: datetime
@@ -191,13 +191,12 @@ def _dict_order_in_code(
     stored = json.loads(payload)
     if not isinstance(stored, dict):
         return None
-    # Ciphertext can't be compared with the code, so take those arguments from the row.
+    # The code has neither ciphertext nor a guard, so take those entries from the row.
     encrypted = {name: stored[name] for name in encrypted_names(stored)}
+    guard = {GUARD_NAME: stored[GUARD_NAME]} if GUARD_NAME in stored else {}
     for schedule in schedules:
-        # Add the entry that a stored payload gets if older workers can't read it.
-        payload_in_code = guard_payload(schedule.payload, schedule.payload)
         # Tenants may use the same name, and the row may be from another version of the code.
-        if (arguments := json.loads(payload_in_code) | encrypted) == stored:
+        if (arguments := guard | json.loads(schedule.payload) | encrypted) == stored:
             return describe_key_order(encode(arguments), has_kwargs=definition.parameters is None)
     return None
 

@@ -3,8 +3,8 @@
 An exception is stored as a dict with its class and bases, its message, its cause, the members of
 an exception group, and its values in up to two versions:
 
-- ``args`` and ``attributes`` have the *plain* version, which every release reads. It is the value,
-  encoded like a job's argument. If that is impossible, it is only the value's integer attributes.
+- ``args`` and ``attributes`` have the *plain* version. It is the value, encoded like a job's
+  argument. If that is impossible or needs a collection's tag, it is only its integer attributes.
 - ``details`` has a more exact version of the values that need one. If a *detail* can't be written
   or read, a replay gets the plain version. A detail is *packed* as nested lists that each start
   with a type's name: ``(1, b"a")`` becomes ``["tuple", ["value", 1], ["bytes", "a", "utf-8"]]``.
@@ -21,6 +21,7 @@ imported, nothing is unpickled, and the exception's own constructor is not calle
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -34,8 +35,7 @@ from django.core.exceptions import ValidationError
 from django.utils.datastructures import MultiValueDict
 
 from ...exceptions import AttemptError, InvalidPayload, StepError
-from ..arguments.codec import from_json, to_json
-from ..arguments.old_workers import needs_guard
+from ..arguments.codec import from_json, has_collection_tag, to_json
 from ..arguments.payloads import decode_value, encode
 from ..attempts.errors import error_message_text
 from .error_objects import (
@@ -160,9 +160,10 @@ def _read_state(error: BaseException) -> dict[str, Any]:
 
 
 def _plain_form(value: Any) -> str | dict[str, int]:
-    """Return a value as JSON that every release can read, or else its integer attributes."""
+    """Return a value as JSON without collection tags, or else its integer attributes."""
     with suppress(InvalidPayload):
-        if not needs_guard(text := encode_within_size_limit(value, "value")):
+        text = encode_within_size_limit(value, "value")
+        if not has_collection_tag(json.loads(text)):
             return text
     return integer_attributes(value)
 

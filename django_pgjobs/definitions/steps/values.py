@@ -1,8 +1,6 @@
 """The names and stored values of steps and messages.
 
-Values are encrypted like a job's arguments. A value with a type that older releases can't read,
-such as a tuple, is also wrapped in a *guard*. That makes their workers requeue the job instead of
-failing it: see arguments/old_workers.py.
+Values are encrypted like a job's arguments.
 """
 
 from __future__ import annotations
@@ -14,13 +12,12 @@ from typing import Any, Final
 from ...conf import get_settings
 from ...parsing import short_repr
 from ..arguments.encryption import ENCRYPTED_MARK, decrypt_arguments, encrypt_arguments
-from ..arguments.old_workers import guard_value, unguard_value
+from ..arguments.guards import unguard_value
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..registry import registry
 from ..validation import MAX_NAME_BYTES, is_text
 
-#: The result of a step whose failure is recorded. To a worker of an older release it looks like a
-#: value encrypted with an unknown key, so it requeues the job instead of running the step again.
+#: The result of a step whose failure is recorded. It only looks like an encrypted value.
 FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'
 
 
@@ -36,11 +33,11 @@ class StepCipher:
     tenant_id: int
 
     def encrypt(self, name: str, text: str, *, encrypts: bool = True) -> str:
-        """Return an encoded value as it is stored: encrypted if ``encrypts``, and guarded."""
+        """Return an encoded value as it is stored: encrypted if ``encrypts``."""
         if not encrypts:
-            return guard_value(text, text)
+            return text
         encrypted = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
-        return guard_value(json.dumps(encrypted[name]), text)
+        return json.dumps(encrypted[name])
 
     def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value as parsed JSON, decrypted if necessary.

@@ -1,7 +1,7 @@
 """Store a tenant's key with its jobs, and read it back.
 
 A job has the key in its meta, so an enqueue needs no further statement, lock or privilege. Workers
-of any release carry it into the history, and it is moved, erased and deleted with the job.
+carry it into the history, and it is moved, erased and deleted with the job.
 
 A tenant's *key* is the UUID or string by which the project knows it. A job's ``tenant_id`` is only
 a hash of that key, so the key has to be stored too. A ``HashedTenant`` is such an id that

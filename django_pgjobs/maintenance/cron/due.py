@@ -183,8 +183,8 @@ def _read_unreported_times(schedule: DueSchedule) -> MissedTimes:
     stored = json.loads(schedule.missed_slots)
     times = [datetime.fromisoformat(time) for time in stored["slots"]]
     queued = stored["queued"] and datetime.fromisoformat(stored["queued"])
-    # Count the queued time only if it is still queued. A scheduler of an older release may have
-    # fired it without updating the stored list.
+    # Count the queued time only if it is still queued. A pause, for one, clears it without
+    # updating the stored list.
     if queued and queued == schedule.queued_slot_at:
         times.append(queued)
     since_restart = tuple(time for time in times if time > schedule.active_since)

@@ -14,8 +14,8 @@ from django.core.management.base import CommandError
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments, show_call
 from ...celery.messages import find_task_id, read_call
+from ...definitions.arguments.guards import unguard_payload, unguard_value
 from ...definitions.arguments.masking import mask, redact_arguments, show_arguments
-from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.attempts.encryption import RESULT, show_log
 from ...definitions.attempts.typed_results import result_data_for_display
 from ...exceptions import OperationError

@@ -266,10 +266,7 @@ def advice_on_refusal(error_class: str | None) -> Remedy | None:
             "the stored arguments with `upcast`. If the workers run older code, restart them. "
             "The jobs then continue within ten minutes."
         ),
-        exceptions.EncryptionKeyMissing.__name__: _(
-            "If the key id names a version of django-pgjobs, upgrade the workers to it. Otherwise "
-            "add the missing key to `ENCRYPTION_KEYS`."
-        ),
+        exceptions.EncryptionKeyMissing.__name__: _("Add the missing key to `ENCRYPTION_KEYS`."),
         exceptions.StorageUnavailable.__name__: _(
             "Fix the storage for large arguments. The jobs will then continue automatically."
         ),

@@ -1,9 +1,9 @@
 """Late members: jobs that join a batch after it was cancelled.
 
 The enqueue writes such a job as usual, so the handler gets no error and a redrive can restore the
-job, and then cancels it. In three cases the enqueue doesn't, and the worker that claims the job
-cancels it at admission: the enqueue's transaction was open during the cancellation, it ran an
-older release, or its database role may not finish jobs.
+job, and then cancels it. In two cases the enqueue doesn't, and the worker that claims the job
+cancels it at admission: the enqueue's transaction was open during the cancellation, or its
+database role may not finish jobs.
 """
 
 from __future__ import annotations

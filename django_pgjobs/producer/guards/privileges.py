@@ -49,7 +49,7 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
 def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
     """Return the job tables whose meta this role may read.
 
-    A role that got its privileges from an older release can't read meta in the history.
+    ``migrate`` doesn't change a role's grants, which may lack meta in the history.
     """
     wrapper.ensure_connection()
     connection = wrapper.connection

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from ...conf import get_settings
 from ...definitions.arguments.encryption import encrypt_arguments
-from ...definitions.arguments.old_workers import guard_payload
 from ...definitions.arguments.payloads import encode
 from ...definitions.arguments.protection import names_to_encrypt
 from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
@@ -32,15 +31,11 @@ _ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
 def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
     """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
-    If workers of version 0.3 would misread the result, it gets a marker that makes them requeue
-    the job: see ``old_workers``.
-
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
         ImproperlyConfigured: there is no key to encrypt with.
     """
     conf = get_settings()
-    unencrypted = payload
     encrypts_by_default = conf.encrypt and definition.encrypt is None
     if definition.encrypt or encrypts_by_default:
         arguments = json.loads(payload)
@@ -60,7 +55,7 @@ def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int
         isinstance(definition, DjangoTaskDefinition) or has_secret_link(payload)
     ):
         warn_if_arguments_look_secret(definition.name, json.loads(payload))
-    return guard_payload(payload, unencrypted)
+    return payload
 
 
 def check_meta_for_secrets(meta: str, job_name: str) -> None:

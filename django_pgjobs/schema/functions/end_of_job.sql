@@ -1,4 +1,4 @@
--- Only for older releases: when a job finished.
+-- When a job finished. No statement calls it, but the grants of 0.14.4 name it.
 --
 -- IMMUTABLE is untrue. It makes the planner call the function, and then plan only one partition.
 CREATE FUNCTION end_of_job(job_id bigint) RETURNS timestamptz LANGUAGE plpgsql IMMUTABLE

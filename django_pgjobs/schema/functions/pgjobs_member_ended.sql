@@ -1,6 +1,6 @@
 -- Trigger: marks a batch whose member enters the history at a time before the batch's, as after a clock was set back.
 --
--- As a trigger it also covers older releases, moves between shards and manual edits.
+-- As a trigger it also covers moves between shards and manual edits.
 CREATE FUNCTION pgjobs_member_ended() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     -- pg_restore has an empty search path. It restores the mark with the batch.

@@ -8,7 +8,7 @@ LANGUAGE sql STABLE AS $$
     FROM pgjobs_reservations AS reservation
     CROSS JOIN jsonb_each_text(reservation.costs) AS reserved
     WHERE reservation.expires_at > asked_at
-        -- Older releases reserve by name alone. Their jobs and ours could wait for each other.
+        -- Ignore a stored reservation of a wider limit, or two jobs could wait for each other.
         AND NOT @is_wider_limit(reserved.key, reservation.waits_for)
         AND (SELECT id FROM jobs_active WHERE id = reservation.job_id) IS NOT NULL
 $$;

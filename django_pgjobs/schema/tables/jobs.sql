@@ -74,7 +74,7 @@ CREATE TABLE jobs_active (
     inspect_until      timestamptz,
     -- The stack and log of one attempt, with its fencing token and the time.
     inspection         jsonb,
-    -- When `current` in `progress` last changed. Older releases would reject it as a key of `progress`.
+    -- When `current` in `progress` last changed.
     advanced_at        timestamptz,
     -- The end_reason and cause_id to store in the history when the requested cancellation takes effect.
     cancel_end_reason  text,

@@ -34,7 +34,7 @@ CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
 )
 
 -- room_columns(): the free capacity of a limit, computed from limit_usage. `is_open` is false if the limit is set to 0.
--- Only older releases read `most`. They cap a job's cost at it for both numbers, so it must stay the lower one.
+-- `most`, the lower of the two numbers, is a column of the function room_of_limit. No statement reads it.
 rule.at_a_time - inside.cost AS seats,
     rule.per_period - coalesce(last.total - first.total + first.cost, 0) AS uses,
     greatest(1, least(rule.at_a_time, rule.per_period)) AS most,

@@ -65,7 +65,7 @@ CASE WHEN @room.concurrency IS NULL AND @is_budget(@room) THEN interval '3 s' EL
         WHERE holder.id = issued.job_id
             AND CASE holder.status
                 WHEN 'pending' THEN true
-                -- Workers of older releases start a job without taking its ticket.
+                -- A claimed job takes its ticket within moments. After that, the ticket is left over.
                 WHEN 'running' THEN holder.locked_at > @time - interval '250 ms'
                 ELSE @is_wider_limit(holder.held_by, @gate)
             END

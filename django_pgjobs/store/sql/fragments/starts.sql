@@ -1,6 +1,6 @@
 -- When an attempt counts. A job with max_attempts = 1 must neither run twice, nor die with a worker
 -- that had only claimed it. So its attempt counts from its start, and any other job's from its claim.
--- Workers of older releases count every claim, so their jobs are taken to have started.
+-- A running row that an older release has left counts its claim, so that job is taken to have started.
 
 -- runs_once(job): whether a job may start only once.
 (@job.max_attempts = 1)

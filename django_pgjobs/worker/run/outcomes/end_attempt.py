@@ -45,7 +45,6 @@ from ...attempts import Attempt, Phase
 from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
 from .failures import classify, requeued
-from .legacy_results import adapt_result
 from .reporting import asend, log, prepare_report, send
 
 #: Seconds that an interrupted handler's thread gets to send the signals before another one does.
@@ -145,7 +144,7 @@ def build_success(attempt: Attempt, result: Any) -> Success:
             if encrypts_values(attempt.context):
                 # Encrypt the result.
                 text = RESULT.dumps(job.id, json.loads(text))
-            outcome.result = adapt_result(text, attempt.context.database)
+            outcome.result = text
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"

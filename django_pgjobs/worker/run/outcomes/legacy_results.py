@@ -14,18 +14,12 @@ from functools import cache
 import psycopg
 
 from ....conf import get_settings
-from ....definitions.arguments.old_workers import guard_result, needs_guard
 from ....migrations._origin import FROM_0_3
 from ....store.connections.sessions import SessionOptions, connect
 from ....store.migrations import list_applied_migrations
 from ...outages import describe
 
 logger = logging.getLogger("django_pgjobs")
-
-
-def adapt_result(text: str, alias: str) -> str:
-    """Return an encoded result as it is stored in a database."""
-    return guard_result(text) if needs_guard(text) and has_legacy_results(alias) else text
 
 
 def has_legacy_results(alias: str) -> bool:
