@@ -64,7 +64,7 @@ def _serve(catcher: MailCatcher) -> None:
     with ExitStack() as started:
         logs = Path(started.enter_context(TemporaryDirectory(prefix="shop-")))
         worker = started.enter_context(
-            command("pgjobs_worker", "--maintain", log=logs / "worker.log")
+            command("pgjobs_worker", log=logs / "worker.log")
         )
         _wait_for_start(worker)
         day.start()

@@ -64,7 +64,7 @@ class RecipeReader(TutorialReader):
 
     def work(self):
         """Run a worker until all jobs have finished; return its log records."""
-        worker = self.start("manage.py", "pgjobs_worker", "--maintain")
+        worker = self.start("manage.py", "pgjobs_worker")
         wait_for(
             lambda: worker.poll() is not None or not self.select("id FROM jobs_active"),
             "all jobs finish",

@@ -64,7 +64,7 @@ class Owner(Reader):
             self.worker.terminate()
             assert self.worker.wait() == 0
         starts = self.output().count("worker started") if self.worker else 0
-        self.worker = self.start("manage.py", "pgjobs_worker", "--maintain")
+        self.worker = self.start("manage.py", "pgjobs_worker")
         wait_for(lambda: self.output().count("worker started") > starts, "the worker starts")
 
     def enqueue(self, count):

@@ -37,7 +37,7 @@ def test_the_page_shows_the_text_once(chromium, database, monkeypatch):
         connection.execute("INSERT INTO shop_merchant (slug, name, email) VALUES ('a', 'A', '')")
         page.goto(site)
         page.get_by_role("button", name="Write a newsletter").click()
-        with command("pgjobs_worker", "--maintain") as worker:
+        with command("pgjobs_worker") as worker:
             expect_text_before("full")
             page.reload()
             stops["full"].set()
@@ -45,7 +45,7 @@ def test_the_page_shows_the_text_once(chromium, database, monkeypatch):
             expect(page.locator("pgjobs-output")).to_have_attribute("data-status", "running")
             worker.kill()
         stops["Come"].set()
-        with command("pgjobs_worker", "--maintain"):
+        with command("pgjobs_worker"):
             expect_text_before("<3")
             stops["<3"].set()
             expect(page.get_by_text("Done")).to_be_visible()
