@@ -4,7 +4,7 @@ Jobs are cancelled and schedules paused, not deleted, so an operator who has pic
 database can redrive and resume them.
 
 A database's *mark* is the name of the environment that it belongs to, such as "production". To
-*adopt* a copy is to end the work in it, and give it this environment's mark.
+*adopt* a copy is to end the work in it, and give it this environment's mark and its own origin.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from ..models.internal import AlertState
 from ..models.workers import is_unresponsive
 from ..shards import on_shard
 from ..store.environment import cancel_copied_jobs, read_environment
+from ..store.origin import read_provenance
 from ..terminal import note_progress
 from .access.actors import actor_name
 from .access.audit import record
@@ -53,7 +54,8 @@ def require_copy(aliases: Sequence[str]) -> None:
     """Check that none of these shards appears to be a live site's database.
 
     Raises:
-        OperationError: a shard has this site's mark or a running worker, or may hide rows.
+        OperationError: a shard has this site's mark or a running worker, may hide rows, or is an
+            original among copies.
     """
     environment = get_settings().environment
     for alias in aliases:
@@ -65,6 +67,7 @@ def require_copy(aliases: Sequence[str]) -> None:
                 "PGJOBS['ENVIRONMENT']. If the original had no mark, and migrate has marked the "
                 "copy, run manage.py pgjobs_environment --clear first."
             )
+    _refuse_originals_among_copies(aliases)
     for alias in aliases:
         if worker_id := _find_running_worker(alias):
             raise OperationError(
@@ -88,6 +91,21 @@ def adopt_copy(actor: SystemActor, aliases: Sequence[str]) -> Adoption:
             with on_shard(alias):
                 _adopt_shard(actor, adoption)
     return adoption
+
+
+def _refuse_originals_among_copies(aliases: Sequence[str]) -> None:
+    """Protect a site's other shards when one was moved. Its workers refuse to start then.
+
+    If no shard is known to be a copy, all may be disk snapshots, which look like originals.
+    """
+    provenances = {alias: read_provenance(connections[alias]) for alias in aliases}
+    copied = [alias for alias in aliases if provenances[alias].copy_of]
+    originals = [alias for alias in aliases if provenances[alias].is_original]
+    if copied and originals:
+        raise OperationError(
+            f"Database {copied[0]!r} is a copy, but {originals[0]!r} appears to be an original. "
+            "Nothing was changed. Name each copy with --shard."
+        )
 
 
 def _find_running_worker(alias: str) -> str | None:

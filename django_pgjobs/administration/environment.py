@@ -2,6 +2,7 @@
 
 The *mark* is a row with a name such as "production". Workers and maintenance refuse a database
 whose mark isn't their ``PGJOBS["ENVIRONMENT"]``, so that a copy's jobs don't run on staging.
+Without a mark, they refuse a database whose *origin* is another one: see store/origin.py.
 """
 
 from __future__ import annotations
@@ -11,18 +12,35 @@ from django.db import transaction
 from ..conf import get_connection, get_settings
 from ..exceptions import OperationError
 from ..models.internal import EnvironmentMark
-from ..store.environment import read_environment
+from ..store.environment import find_original, read_environment
+from ..store.origin import has_run_jobs, may_store_origin, read_provenance, store_origin
 from .access.audit import record
 from .access.system_actors import SystemActor
 
 
 def mark_if_unmarked() -> bool:
-    """Store ``PGJOBS["ENVIRONMENT"]`` unless there is a mark. Return whether it was stored."""
+    """Store ``PGJOBS["ENVIRONMENT"]`` unless there is a mark. Return whether it was stored.
+
+    A copy stays unmarked, because the mark would let this site run the original's jobs.
+    """
     name = get_settings().environment
-    if not name:
+    if not name or find_original(get_connection()):
         return False
     _, is_new = EnvironmentMark.objects.get_or_create(id=1, defaults={"name": name})
     return is_new
+
+
+def store_origin_if_used() -> None:
+    """Record the database as the origin of its jobs, if it has run any and is not a copy.
+
+    This stands in for workers that can't: those of an older release, and those with a restricted
+    role. A database that was only migrated gets no origin, so that it can serve as a template.
+    """
+    connection = get_connection()
+    if read_provenance(connection).copy_of or not may_store_origin(connection):
+        return
+    if has_run_jobs(connection):
+        store_origin(connection)
 
 
 def rename_environment(actor: SystemActor, old_name: str) -> None:
@@ -44,9 +62,12 @@ def rename_environment(actor: SystemActor, old_name: str) -> None:
 
 
 def change_mark(actor: SystemActor, name: str) -> None:
-    """Replace the mark, or remove it if ``name`` is empty."""
+    """Replace the mark, or remove it if ``name`` is empty. A copy becomes an original."""
     connection = get_connection()
-    with transaction.atomic(using=connection.alias):
+    with transaction.atomic(using=connection.alias, savepoint=False):
+        if original := read_provenance(connection).copy_of:
+            store_origin(connection)
+            record(actor, "accept copy", original)
         mark = read_environment(connection)
         if mark == name:
             return

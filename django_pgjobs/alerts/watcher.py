@@ -18,6 +18,9 @@ instead. How long an alert has been undelivered is stored too, so a restart does
 
 A process that is refused new connections, as after a password rotation, checks on a session that
 its worker already has. So the alert doesn't depend on which process holds the lease.
+
+A process that may not run a database's jobs neither takes the lease nor pings the monitor. A copy
+has the original's problems and undelivered alerts, and may have its recipients too.
 """
 
 from __future__ import annotations
@@ -53,7 +56,9 @@ from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.lending import borrow_instead_of
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
+from ..store.environment import explain_environment_mismatch
 from ..store.execute import expecting_no_rows
+from ..store.origin import read_provenance
 from ..translation import gettext as _
 from .alert import Alert
 from .channels import configured_channels, list_problem_channels, request
@@ -109,6 +114,8 @@ class Watcher:
         )
         #: The statements that returned no rows at the last check. See ``expecting_no_rows``.
         self._empty_statements: set[str] = set()
+        #: The last connection whose database was found to be this site's own.
+        self._accepted_connection: psycopg.Connection[Any] | None = None
         self._woken = threading.Event()
         self._is_stopping = False
         self._senders = {
@@ -199,6 +206,12 @@ class Watcher:
 
     def _check(self, connection: psycopg.Connection[Any]) -> None:
         """Try to take the lease. With it, check for problems and queue their alerts."""
+        if not self._is_own_database(connection):
+            self._ledger = None
+            self._session.close()
+            self._check_at = monotonic() + self._interval_seconds
+            self._trust_workers_at = None
+            return
         lease = self._take_lease(connection)
         if not self._trust_workers_at:
             self._trust_workers_at = monotonic() + self._reconnect_within
@@ -219,6 +232,22 @@ class Watcher:
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
         _log_alerts(self._outages.note_success(self._term))
+
+    def _is_own_database(self, connection: psycopg.Connection[Any]) -> bool:
+        """Return whether this site may run the jobs. Each connection is checked once.
+
+        Raises:
+            psycopg.Error: the tables that tell are missing, which counts as an outage.
+        """
+        if connection is self._accepted_connection:
+            return True
+        settings = self._settings
+        problem = explain_environment_mismatch(connection, settings.database, settings.environment)
+        if problem is None:
+            self._accepted_connection = connection
+        elif read_provenance(connection).is_incomplete:
+            raise psycopg.OperationalError(problem)
+        return problem is None
 
     def _check_as_holder(
         self,

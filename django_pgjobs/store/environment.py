@@ -1,21 +1,22 @@
 """The mark that says which environment a database's jobs belong to.
 
 A restore, a failover and a staging copy all keep the mark. They differ only in the settings of the
-processes that use them.
+processes that use them. In a database without a mark, the origin decides: see origin.py.
 """
 
 from __future__ import annotations
 
 from .execute import Executor, JobId, fetch_value, fetch_values
+from .origin import read_provenance
 
 
 def explain_environment_mismatch(connection: Executor, alias: str, environment: str) -> str | None:
     """Return why a process of ``environment`` must not run these jobs, or None if it may."""
     # A site that doesn't use the setting needs no new privilege.
-    if not environment and not may_read_environment(connection):
-        return None
-    mark = read_environment(connection)
-    if mark in {"", environment}:
+    mark = read_environment(connection) if environment or may_read_environment(connection) else ""
+    if not mark:
+        return _explain_provenance(connection, alias)
+    if mark == environment:
         return None
     setting = repr(environment) if environment else "not set"
     return (
@@ -24,6 +25,34 @@ def explain_environment_mismatch(connection: Executor, alias: str, environment: 
         "with manage.py pgjobs_environment. If it is a copy, cancel the copied jobs with "
         "manage.py pgjobs_adopt_copy."
     )
+
+
+def _explain_provenance(connection: Executor, alias: str) -> str | None:
+    provenance = read_provenance(connection)
+    if provenance.is_incomplete:
+        return (
+            f"In database {alias!r}, the table pgjobs_origin is missing or incomplete. If the "
+            "database is being restored, wait until that has finished. Otherwise run manage.py "
+            "migrate."
+        )
+    if provenance.copy_of:
+        return (
+            f"Database {alias!r} was copied or restored from another database, named "
+            f"{provenance.copy_of!r}, so its jobs and schedules don't run. If it is a copy, such "
+            "as for staging, cancel the copied jobs with manage.py pgjobs_adopt_copy. If it "
+            "replaces the original, stop the original's workers, and run manage.py "
+            "pgjobs_environment --clear."
+        )
+    return None
+
+
+def find_original(connection: Executor) -> str:
+    """Return the name of the original if this database is refused as a copy of it, or else ""."""
+    original = read_provenance(connection).copy_of
+    # A mark outranks the origin.
+    if original and may_read_environment(connection) and read_environment(connection):
+        return ""
+    return original
 
 
 def may_read_environment(connection: Executor) -> bool:

@@ -18,7 +18,8 @@ from typing import Final, NamedTuple
 from django.db import connections
 
 from .connections.sessions import connect_separately
-from .execute import Executor, fetch_values
+from .execute import Executor, fetch_value
+from .origin import read_cluster_id
 
 ROUTE_DIGITS: Final = 12
 
@@ -85,4 +86,5 @@ def _hash(identity: str) -> str:
 
 def identify_tables(connection: Executor) -> str:
     """Return the server's ids of our tables, followed by a slash and the server's start time."""
-    return str(fetch_values(connection, "observe/identify_tables", {})[0])
+    identity = fetch_value(connection, "observe/identify_tables", {})
+    return f"{read_cluster_id(connection)}/{identity}"

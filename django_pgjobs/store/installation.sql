@@ -1,9 +1,9 @@
 -- observe/identify_tables: read a value that distinguishes the job tables from a copy that was restored from a dump.
 --
--- Returns `identity`, made of the ids of the cluster, the database and jobs_active, and the server's start time.
+-- Returns `identity`, made of the ids of the database and jobs_active, and the server's start time.
 SELECT concat_ws(
-    '/', control.system_identifier, pg_database.oid, 'jobs_active'::regclass::oid,
+    '/', pg_database.oid, 'jobs_active'::regclass::oid,
     extract(epoch FROM pg_postmaster_start_time())
 ) AS identity
-FROM pg_control_system() AS control, pg_database
+FROM pg_database
 WHERE pg_database.datname = current_database()

@@ -5,10 +5,13 @@ from __future__ import annotations
 import psycopg
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import connections
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.internal import EnvironmentMark
+from django_pgjobs.store.origin import store_origin
 from tests.app.jobs import noop
+from tests.copies.databases import pretend_to_be_a_copy
 
 from .conftest import ABROAD, AT_HOME, down, layout
 
@@ -48,6 +51,30 @@ def test_one_shard_with_the_sites_mark_protects_the_others():
         adopt()
 
     assert marks_and_jobs() == [UNCHANGED, ADOPTED]
+
+
+def test_an_original_shard_is_not_adopted_with_a_copied_one(monkeypatch):
+    # As outside a test run.
+    monkeypatch.delattr("django.test.utils._TestState.saved_data")
+    store_origin(connections["home"])
+    pretend_to_be_a_copy("eu")
+
+    with pytest.raises(CommandError, match=r"'eu'.*'home'.*--shard"):
+        adopt()
+
+    assert marks_and_jobs() == [UNCHANGED, UNCHANGED]
+    adopt("--shard=eu")
+    assert marks_and_jobs() == [UNCHANGED, ADOPTED]
+
+
+def test_snapshots_of_all_shards_are_adopted(monkeypatch):
+    monkeypatch.delattr("django.test.utils._TestState.saved_data")
+    for alias in ("home", "eu"):
+        store_origin(connections[alias])
+
+    adopt()
+
+    assert marks_and_jobs() == [ADOPTED, ADOPTED]
 
 
 def test_nothing_changes_while_a_shard_is_down():

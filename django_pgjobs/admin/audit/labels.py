@@ -17,6 +17,7 @@ from ...translation import gettext_lazy
 _IDS_SHOWN: Final = 3
 
 _LABELS: Final = {
+    "accept copy": gettext_lazy("let workers use this copy of the database"),
     "adopt copy": gettext_lazy("adopted a copy of the database"),
     "cancel batch": gettext_lazy("cancelled batch"),
     "cancel jobs": gettext_lazy("cancelled jobs"),

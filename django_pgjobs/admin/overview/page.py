@@ -38,6 +38,7 @@ from ...observability.status.problems import Kind, Problem, format_job_count
 from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
 from ...states import JobStatus
+from ...store.environment import find_original
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ...store.monitoring.server import ServerMode
 from ...store.pauses import read_job_pauses
@@ -175,6 +176,9 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
         with_fixes = [(problem, None) for problem in _visible_problems(locks, request)]
     # An empty list of problems isn't enough, because some may be hidden from this user.
     is_healthy = health is not None and not health.problems
+    if may_query_more and with_timeout(lambda: find_original(get_connection())):
+        with_fixes.insert(0, (_copy_problem(), None))
+        is_healthy = False
     return {
         "health": health,
         "is_standby": _is_standby(write_problem),
@@ -187,6 +191,17 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
         "is_healthy": is_healthy,
         "title": _title(len(with_fixes), timed_out=timed_out, is_healthy=is_healthy),
     }
+
+
+def _copy_problem() -> Problem:
+    return Problem(
+        _("This database was copied or restored from another one, so no job runs on it."),
+        _(
+            "If it is a copy, run manage.py pgjobs_adopt_copy. If it replaces the original, run "
+            "manage.py pgjobs_environment --clear."
+        ),
+        is_error=True,
+    )
 
 
 def _read_status(

@@ -9,7 +9,7 @@ from django.db import connections
 
 from ...administration.copies import adopt_copy, require_copy
 from ...observability.database.schema import require_schema
-from ...store.environment import read_environment
+from ...store.environment import find_original, read_environment
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..shard_command import DatabaseCommand, add_shard_option, chosen_shards
 
@@ -52,4 +52,6 @@ def _describe(alias: str) -> str:
     description = f"{info.dbname!r} on {info.host}"
     if mark := read_environment(connections[alias]):
         description += f" (marked as {mark!r})"
+    elif original := find_original(connections[alias]):
+        description += f" (copied from {original!r})"
     return description

@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from ...administration.environment import change_mark, rename_environment
 from ...conf import get_connection, get_settings
 from ...observability.database.schema import require_schema
-from ...store.environment import read_environment
+from ...store.environment import find_original, read_environment
 from ..interaction import shell_user
 from ..shard_command import ShardCommand
 
@@ -25,7 +25,10 @@ class Command(ShardCommand):
             help="Replace this mark with PGJOBS['ENVIRONMENT']. Never use it on a copy.",
         )
         parser.add_argument(
-            "--clear", action="store_true", help="Remove the mark, so that any worker may start."
+            "--clear",
+            action="store_true",
+            help="Remove the mark, and accept a database that was moved, so that any worker may "
+            "start. Never use it on a copy.",
         )
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
@@ -44,4 +47,6 @@ class Command(ShardCommand):
             "settings": get_settings().environment,
         }
         lines = [f"{source}: {name or '(none)'}" for source, name in names.items()]
-        self.write(names, lines, options)
+        if original := find_original(get_connection()):
+            lines.append(f"copy of: {original}")
+        self.write(names | {"copy_of": original}, lines, options)

@@ -1,7 +1,7 @@
 """Check that a process can use the job tables, before a command or a worker starts.
 
 It can't if a migration is missing, the shard has the wrong number, another schema's objects shadow
-ours in the ``search_path``, row-level security hides rows, or the database is marked as another
+ours in the ``search_path``, row-level security hides rows, or the database is a copy or another
 environment's. An ``explain_…`` function returns the message, and a ``require_…`` one raises it.
 """
 

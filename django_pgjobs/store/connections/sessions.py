@@ -19,7 +19,8 @@ from psycopg.pq.abc import PGconn
 from ...adapters.psycopg import take_libpq
 from ...conf import PgJobsSettings, get_shards
 from ..environment import explain_environment_mismatch
-from ..outages import LOST_STATE, is_unavailable
+from ..origin import may_store_origin, store_origin
+from ..outages import LOST_STATE, is_transient, is_unavailable
 from .backends import open_through_backend
 from .bounded import BoundedConnection
 from .inherited import track
@@ -184,7 +185,7 @@ class EnvironmentSession(Session):
 
     An example is a copy of production on staging. Such a database is treated as unreachable. Each
     new connection is checked, because the check at startup misses a database that was down then,
-    or is later replaced by a copy.
+    or is later replaced by a copy. A database that passes is recorded as the origin of its jobs.
     """
 
     def __init__(self, settings: PgJobsSettings, purpose: str) -> None:
@@ -194,14 +195,23 @@ class EnvironmentSession(Session):
     def _connect(self) -> BoundedConnection:
         connection = super()._connect()
         try:
-            problem = explain_environment_mismatch(connection, self.alias, self._environment)
+            self._check(connection)
         except BaseException:
             connection.close()
             raise
-        if problem:
-            connection.close()
-            raise psycopg.OperationalError(problem)
         return connection
+
+    def _check(self, connection: BoundedConnection) -> None:
+        if problem := explain_environment_mismatch(connection, self.alias, self._environment):
+            raise psycopg.OperationalError(problem)
+        try:
+            if may_store_origin(connection):
+                store_origin(connection)
+        except psycopg.Error as error:
+            # Another process is writing the row, or the database is read-only. Jobs must not wait
+            # for the former, and after the latter the session connects again.
+            if connection.closed or not is_transient(error):
+                raise
 
 
 def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> BoundedConnection:
