@@ -23,11 +23,11 @@ from . import (
     idle,
     listeners,
     mixed,
-    recommended,
     revisions,
     scaling,
     steady,
     sustained,
+    tuning,
     worker,
 )
 from .context import Context
@@ -45,7 +45,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "enqueue": enqueueing.run,
     "listeners": listeners.run,
     "worker": worker.run,
-    "recommended": recommended.run,
+    "tuning": tuning.run,
     "handlers": handlers.run,
     "free-threading": handlers.run_free_threading,
     "idle": idle.run,

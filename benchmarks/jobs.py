@@ -91,7 +91,7 @@ def save_order_atomic(*, order_id: int) -> None:
     save_order.definition.function(order_id=order_id)
 
 
-@job(limits=[Limit("one", at_a_time=1)])
+@job(limits=[Limit("one", concurrency=1)])
 def save_order_limited(*, order_id: int) -> None:
     """Save an order, one job at a time."""
     save_order.definition.function(order_id=order_id)

@@ -17,7 +17,6 @@ import psycopg
 
 from .celery_tasks import redis
 from .context import Context
-from .database import our_database
 from .peers.catalogue import OURS, PEERS, Peer
 from .peers.comparing import set_up, working
 from .peers.load import start_marker, stop_marker
@@ -26,8 +25,6 @@ from .peers.program import Program
 from .processes import wait_until
 from .report import Cell
 from .shares import measure_shares
-from .turns import ratio_of, take_turns, time_sliced
-from .worker import worker
 
 
 class Load(NamedTuple):
@@ -39,7 +36,7 @@ class Load(NamedTuple):
     tenant: int = 0
 
 
-CASES: Final = ("waits", "shares", "backfill")
+CASES: Final = ("waits", "shares")
 
 _PROCESSES: Final = 2
 
@@ -57,8 +54,8 @@ _PAUSE: Final = (0.1, 0.3)
 
 
 def run(context: Context) -> None:
-    """Measure, print and record the waits, the shares, and what fairness costs a backfill."""
-    cases = dict(zip(CASES, (_measure_waits, measure_shares, _measure_backfill), strict=True))
+    """Measure, print and record the waits and the shares."""
+    cases = dict(zip(CASES, (_measure_waits, measure_shares), strict=True))
     for case in context.cases_of(CASES):
         cases[case](context)
 
@@ -140,21 +137,3 @@ def _measure(context: Context, program: Program) -> dict[str, Cell]:
     for name, wait in (("median ms", median(waits)), ("max ms", max(waits))):
         row[name] = wait * 1000 if wait <= patience else f"> {patience * 1000:,.0f}"
     return row
-
-
-def _measure_backfill(context: Context) -> None:
-    with ExitStack() as stack:
-        ways = {}
-        for name, is_fair in (("off", False), ("on", True)):
-            url = stack.enter_context(our_database(context.server_url, f"mixed_{name}"))
-            child = stack.enter_context(worker(settings={"FAIR_NAMES": is_fair}))
-            ways[name] = stack.enter_context(time_sliced(child, url))
-        rates = take_turns(ways, context.pick(40, 3))
-    for name, values in rates.items():
-        row = {"FAIR_NAMES": name, "jobs/s": median(values)}
-        context.report.add("backfill", row | ratio_of(values, rates["off"]))
-    context.report.print_table(
-        "backfill",
-        "mixed: a backfill alone, jobs that do nothing",
-        ["FAIR_NAMES", "jobs/s", "ratio", "margin"],
-    )

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import environ
 
-from tools.recommended import RECOMMENDED
-
 env = environ.Env()
 
 SECRET_KEY = "for-benchmarks-only"  # noqa: S105
@@ -21,10 +19,8 @@ DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
 
 PGJOBS = env.json("BENCHMARK_PGJOBS", default={})
-if not env.bool("BENCHMARK_BARE", default=False):
-    PGJOBS = {**RECOMMENDED, **PGJOBS}
 
-# Like the other queues, don't log each job. The benchmark `recommended` measures what that costs.
+# Like the other queues, don't log each job. The benchmark `tuning` measures what that costs.
 LOGGING = {
     "version": 1,
     "loggers": {"django_pgjobs": {"level": env("BENCHMARK_LOG_LEVEL", default="WARNING")}},

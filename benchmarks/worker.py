@@ -26,10 +26,10 @@ from .processes import running
 from .report import percentile
 from .rows import analyze, clear, fill
 
-#: Options of the command, and keys of PGJOBS that differ from the recommended ones. Where the
+#: Options of the command, and keys of PGJOBS that differ from the defaults. Where the
 #: name starts with "async", jobs are coroutine functions.
 VARIANTS: Final[Sequence[tuple[str, Sequence[str], dict[str, Any]]]] = (
-    ("recommended", (), {}),
+    ("defaults", (), {}),
     ("1 thread", ("--concurrency=1",), {}),
     ("batch 100", (), {"CLAIM_BATCH_SIZE": 100}),
     ("async", (), {}),
@@ -109,7 +109,6 @@ def worker(
     log_level: str = "WARNING",
     conn_max_age: int | None = None,
     url: str | None = None,
-    is_bare: bool = False,
     log: IO[str] | None = None,
     interpreter: str = sys.executable,
 ) -> Iterator[subprocess.Popen[str]]:
@@ -123,14 +122,12 @@ def worker(
         log_level: of its log.
         conn_max_age: Django's setting.
         url: replaces DATABASE_URL.
-        is_bare: leave out the recommended settings.
         log: file for its output.
         interpreter: the path of its Python.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
         "BENCHMARK_PGJOBS": json.dumps(settings or {}),
-        "BENCHMARK_BARE": json.dumps(is_bare),
         "BENCHMARK_LOG_LEVEL": log_level,
         "BENCHMARK_CONN_MAX_AGE": json.dumps(conn_max_age),
         VARIABLE: str(waits or ""),

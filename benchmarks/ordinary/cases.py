@@ -55,7 +55,7 @@ def _prices(context: Context, stack: ExitStack, template: Template) -> None:
     site = Site(stack, template)
     site.start_worker("--maintain")
     price_jobs(context, site)
-    _add_memory(context, "every option", {"recommended": site})
+    _add_memory(context, "every option", {"defaults": site})
 
 
 def _idle_pool(context: Context, stack: ExitStack, template: Template) -> None:
@@ -81,7 +81,7 @@ def _batches(context: Context, stack: ExitStack, template: Template) -> None:
 def _query(context: Context, stack: ExitStack, template: Template) -> None:
     site = Site(stack, template)
     site.start_worker("--maintain", has_process_job=False, logs_jobs=True)
-    sites = {"recommended": site}
+    sites = {"defaults": site}
     costs = _run_bursts(context, sites, "one query", turns=16, seconds=1)
     (rates,) = _figures(costs, "per_second").values()
     row = {"jobs/s": median(rates), "lowest": min(rates), "highest": max(rates)}

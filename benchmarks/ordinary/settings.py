@@ -1,4 +1,4 @@
-"""Settings of the ordinary site: the recommended ones, and a connection for each request."""
+"""Settings of the ordinary site: the defaults, and a connection for each request."""
 
 from __future__ import annotations
 

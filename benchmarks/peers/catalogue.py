@@ -60,7 +60,7 @@ _TUNED: Final = {"BENCHMARK_PGJOBS": '{"CONCURRENCY": 1}'}
 
 #: The report expects these three, in this order.
 OURS: Final = (
-    _ours("django-pgjobs", "recommended: sync jobs in 10 threads, batch 500", {}),
+    _ours("django-pgjobs", "defaults: sync jobs in 10 threads, batch 500", {}),
     _ours("django-pgjobs, tuned", "sync jobs in 1 thread, batch 500", _TUNED),
     _ours(
         "django-pgjobs, tuned async",

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 
-from tools.recommended import RECOMMENDED
-
 from . import django_settings as common
 
 SECRET_KEY = common.SECRET_KEY
@@ -15,7 +13,7 @@ JOBS = f"{__package__}.photo_jobs"
 
 if common.peer == "django-pgjobs":
     INSTALLED_APPS = ["django_pgjobs"]
-    PGJOBS = {**RECOMMENDED, "JOB_MODULES": [JOBS]}
+    PGJOBS = {"JOB_MODULES": [JOBS]}
 elif common.peer == "procrastinate":
     INSTALLED_APPS = ["procrastinate.contrib.django"]
     PROCRASTINATE_IMPORT_PATHS = [JOBS]

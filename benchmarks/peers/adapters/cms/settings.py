@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 
-from tools.recommended import RECOMMENDED
-
 from ..shop import settings as shop
 from ..shop.settings import *  # noqa: F403
 
@@ -58,6 +56,6 @@ ROOT_URLCONF = f"{__package__}.urls"
 STATIC_URL = "/static/"
 WAGTAILADMIN_BASE_URL = "http://localhost"
 
-PGJOBS = {**RECOMMENDED, "JOB_MODULES": [f"{__package__}.tasks"]}
+PGJOBS = {"JOB_MODULES": [f"{__package__}.tasks"]}
 if os.environ["BENCHMARK_CASE"] == "fresh-processes":
     PGJOBS["PROCESS_MAX_JOBS"] = 1

@@ -5,8 +5,6 @@ from __future__ import annotations
 import logging
 import os
 
-from tools.recommended import RECOMMENDED
-
 from .. import django_settings as common
 
 # Each queue keeps its default log.
@@ -23,7 +21,7 @@ INSTALLED_APPS = ["benchmarks", __package__]
 match common.peer:
     case "django-pgjobs":
         INSTALLED_APPS += ["django_pgjobs"]
-        PGJOBS = {**RECOMMENDED, "JOB_MODULES": [f"{__package__}.tasks"]}
+        PGJOBS = {"JOB_MODULES": [f"{__package__}.tasks"]}
     case "celery":
         CELERY_BROKER_URL = _REDIS
         if _IS_TUNED:

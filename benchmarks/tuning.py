@@ -1,12 +1,12 @@
-"""``recommended``: what the recommended settings and the log cost, and how long jobs spread."""
+"""``tuning``: what the default timeout and the log cost, and how long jobs spread."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from statistics import median
 from tempfile import TemporaryFile
-from typing import Final
+from typing import Any, Final
 
 import psycopg
 
@@ -18,11 +18,13 @@ from .processes import wait_until
 from .turns import range_of, ratio_of, take_turns, time_sliced
 from .worker import worker
 
-_BARE: Final = "bare, log off"
-_LOG_LEVELS: Final = {
-    _BARE: "WARNING",
-    "recommended, log off": "WARNING",
-    "recommended, default log": "INFO",
+_BASELINE: Final = "no timeout, log off"
+
+#: The keys of PGJOBS, and the level of the log.
+_VARIANTS: Final[Mapping[str, tuple[dict[str, Any], str]]] = {
+    _BASELINE: ({"DEFAULT_TIMEOUT": None}, "WARNING"),
+    "defaults, log off": ({}, "WARNING"),
+    "defaults": ({}, "INFO"),
 }
 
 _WORKERS: Final = 4
@@ -50,7 +52,7 @@ def run(context: Context) -> None:
         context.report.add("long_jobs", row)
     context.report.print_table(
         "long_jobs",
-        f"recommended: {_LONG_JOBS} jobs of {_LONG_SECONDS} s after {_SHORT_JOBS:,} short ones, "
+        f"tuning: {_LONG_JOBS} jobs of {_LONG_SECONDS} s after {_SHORT_JOBS:,} short ones, "
         f"on {_WORKERS} workers (ratio: to the ideal time)",
         ["their name", "ratio", "range"],
     )
@@ -59,18 +61,18 @@ def run(context: Context) -> None:
 def _measure_throughput(context: Context) -> None:
     with ExitStack() as stack:
         ways = {}
-        for number, (name, level) in enumerate(_LOG_LEVELS.items()):
-            url = stack.enter_context(our_database(context.server_url, f"recommended_{number}"))
+        for number, (name, (settings, level)) in enumerate(_VARIANTS.items()):
+            url = stack.enter_context(our_database(context.server_url, f"tuning_{number}"))
             log = stack.enter_context(TemporaryFile("w")) if level == "INFO" else None
-            child = stack.enter_context(worker(is_bare=name == _BARE, log_level=level, log=log))
+            child = stack.enter_context(worker(settings=settings, log_level=level, log=log))
             ways[name] = stack.enter_context(time_sliced(child, url))
         rates = take_turns(ways, context.pick(60, 3))
     for name, values in rates.items():
         row = {"settings": name, "jobs/s": median(values)}
-        context.report.add("recommended", row | ratio_of(values, rates[_BARE]))
+        context.report.add("tuning", row | ratio_of(values, rates[_BASELINE]))
     context.report.print_table(
-        "recommended",
-        "recommended: jobs/s of one process, jobs that do nothing",
+        "tuning",
+        "tuning: jobs/s of one process, jobs that do nothing",
         ["settings", "jobs/s", "ratio", "margin"],
     )
 
