@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from django_pgjobs.models import JobAttempt
 from django_pgjobs.observability.errors import error_groups
 from tests import factories
 
@@ -72,3 +73,12 @@ def test_groups_can_be_filtered_by_job_and_limited():
 
     assert [group.fingerprint for group in error_groups(job="tests.mail")] == ["g"]
     assert len(error_groups(limit=2)) == 2
+
+
+def test_a_group_counts_its_distinct_jobs():
+    for attempts, tenant in ((3, 0), (2, 7)):
+        factories.dead_job(attempt=attempts, tenant_id=tenant)
+    JobAttempt.objects.update(fingerprint="f")
+
+    assert [(group.count, group.jobs) for group in error_groups()] == [(5, 2)]
+    assert [(group.count, group.jobs) for group in error_groups(tenants=[7])] == [(2, 1)]

@@ -154,3 +154,17 @@ def test_a_cursor_may_take_a_megabyte_or_as_much_as_a_payload(settings, setting,
         JobContext(id=1, name="n").save_cursor("x" * 2**22)
 
     assert caught.value.limit == limit
+
+
+def test_a_job_can_be_called_with_its_context_as_a_keyword(declare):
+    @declare
+    def describe(context: JobContext, *, word: str) -> str:
+        return f"{word} {context.id}"
+
+    assert describe(context=JobContext(id=7, name="a"), word="job") == "job 7"
+
+
+def test_contexts_with_the_same_values_are_equal():
+    assert JobContext(id=1, name="a") == JobContext(id=1, name="a")
+    assert JobContext(id=1, name="a") != JobContext(id=1, name="a", attempt=2)
+    assert len({JobContext(id=1, name="a"), JobContext(id=1, name="a")}) == 1
