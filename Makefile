@@ -82,11 +82,11 @@ ifeq ($(filter-out py%,$(PART)),)
 	.ci/run versions $(PART)
 endif
 
-compatibility: $(READY) ## run the last release's quick and standard tests on today's package; TESTS=PATH chooses others
-	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT)) $(TESTS)
+compatibility: $(READY) ## run the last release's documented examples on today's package
+	$(BIN)/python -m tests.releases.compatibility $(PYTEST_OPTIONS)
 
-upgrades: $(READY) ## make a rolling deploy and a rollback from every release
-	$(PYTEST) --tier all tests/releases/test_stored_data.py tests/releases/test_rolling_deploy.py $(PYTEST_OPTIONS)
+upgrades: $(READY) ## open the data of every release; deploy from the last one, and roll back
+	$(PYTEST) --tier all $(wildcard $(addprefix tests/releases/test_,stored_*.py rolling_*.py upgrade_*.py)) $(PYTEST_OPTIONS)
 
 docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html

@@ -7,7 +7,7 @@ import os
 import subprocess
 import tarfile
 import tomllib
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -19,24 +19,18 @@ _LISTED = tomllib.loads(Path(__file__).with_name("releases.toml").read_text(enco
 
 @dataclass(frozen=True)
 class Release:
-    """A released commit.
-
-    Attributes:
-        format: of the database that it creates.
-        rolling: its workers keep running on the newest schema.
-        suite: the options with which its pytest selects the tests for ``make compatibility``.
-    """
+    """A released commit, and the format of the database that it creates."""
 
     commit: str
     format: int
-    rolling: bool
-    suite: list[str] | None = field(default=None, compare=False)
 
     def __str__(self):
         return self.commit[:7]
 
 
 RELEASES = [Release(**release) for release in _LISTED["release"]]
+#: The only release that a rolling deploy starts from, and that a rollback returns to.
+PREVIOUS = RELEASES[-1]
 CHECKSUMS = _LISTED["checksums"]
 
 

@@ -21,8 +21,8 @@ from tests.releases.sites import Site
 
 pytestmark = [pytest.mark.exhaustive]
 
-V0_7 = Release("f15eafeb01ff56b094cd6bfb61cb27aff94e1595", format=9, rolling=True)
-V0_9_1 = Release("22b2062c089ae299db2c5a767d0d46f315b71ea8", format=11, rolling=True)
+V0_7 = Release("f15eafeb01ff56b094cd6bfb61cb27aff94e1595", format=9)
+V0_9_1 = Release("22b2062c089ae299db2c5a767d0d46f315b71ea8", format=11)
 
 BEFORE = ["+1", "00", "7", "0.", "v2.", "jo", "mary-", "mary.", "to_", "id:", "a/", "a\n", "%20"]
 AFTER = ["0", ".0", ".50", ".1.pdf", ".csv", ".gz", ".au", "son", "-Smith", "-7", "_a", ".", " a"]

@@ -7,7 +7,7 @@ from importlib.resources import files
 
 import pytest
 
-from tests.releases.catalog import CHECKSUMS, RELEASES
+from tests.releases.catalog import CHECKSUMS, PREVIOUS
 
 pytestmark = pytest.mark.quick
 
@@ -25,7 +25,7 @@ def test_a_released_migration_file_is_unchanged(name):
 
 
 def test_the_checksums_are_those_of_the_newest_release(code_of):
-    folder = code_of(RELEASES[-1]) / "django_pgjobs/migrations"
+    folder = code_of(PREVIOUS) / "django_pgjobs/migrations"
 
     released = {
         path.relative_to(folder).as_posix(): checksum(path)

@@ -1,1 +1,0 @@
-"""Run a release's own behavioral tests against today's package."""
