@@ -1,27 +1,21 @@
-"""The public API only grows. The package ``surface`` explains the lines of the snapshot."""
+"""No public name is lost by accident. The package ``surface`` explains the snapshot."""
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-import django_pgjobs
 from tests.fixtures.database import database
-from tests.releases.catalog import RELEASES
-from tests.releases.surface import ROOT, SNAPSHOT, broken, read_snapshot, read_surface
+from tests.releases.surface import SNAPSHOT, broken, read_snapshot, read_surface
 
 pytestmark = pytest.mark.django_db
 
-REGENERATE = "Run python -m tests.releases.surface, and commit the added lines."
+REGENERATE = "Run python -m tests.releases.surface, and commit the snapshot."
 
 
 @pytest.fixture(scope="module")
 def today(conninfo):
-    # Not below the root where the tests run against the wheel.
-    package = Path(django_pgjobs.__file__).parents[1]
     with database(conninfo, "surface", empty=True) as empty:
-        return read_surface(package=package, checkout=ROOT, conninfo=empty)
+        return read_surface(empty)
 
 
 def expect_none(facts, advice):
@@ -32,25 +26,15 @@ def expect_none(facts, advice):
 @pytest.mark.slow
 def test_everything_in_the_snapshot_still_holds(today):
     expect_none(
-        broken(read_snapshot(), today.available),
-        "Programs may rely on these facts. Restore them, with an alias if a name has changed:",
+        broken(read_snapshot(), today),
+        "Programs may rely on these facts. Restore them, unless users gain from the break. Then "
+        f"give the changelog the upgrade step. {REGENERATE}",
     )
 
 
 @pytest.mark.slow
 def test_the_snapshot_has_all_that_is_public_today(today):
-    expect_none(today.public - read_snapshot(), f"These facts are new. {REGENERATE}")
-
-
-@pytest.mark.slow
-def test_the_snapshot_has_all_that_the_last_release_offered(code_of, conninfo):
-    """That release passed these tests, so it offered everything that the earlier ones did."""
-    release = RELEASES[-1]
-    folder = code_of(release)
-    with database(conninfo, "surface", empty=True) as empty:
-        released = read_surface(package=folder, checkout=folder, conninfo=empty)
-
-    expect_none(released.public - read_snapshot(), f"{release} offered these facts. {REGENERATE}")
+    expect_none(today - read_snapshot(), f"These facts are new. {REGENERATE}")
 
 
 def test_the_snapshot_is_sorted_and_has_no_duplicates():

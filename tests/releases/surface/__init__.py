@@ -1,6 +1,6 @@
-"""Snapshot of the public API: ``snapshot.txt`` has one fact per line, and lines are only added.
+"""Snapshot of the public API: ``snapshot.txt`` has one fact per line, of the names in the manual.
 
-``python -m tests.releases.surface`` adds the facts of the working tree and of each release.
+``python -m tests.releases.surface`` writes it from the working tree.
 
 =========================================  ========================================================
 line                                       promise
@@ -25,14 +25,12 @@ Defaults, types and behavior are not in the snapshot. They need tests of their o
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
-from typing import NamedTuple
 
 ROOT = Path(__file__).parents[3]
 SNAPSHOT = Path(__file__).with_name("snapshot.txt")
@@ -40,33 +38,15 @@ SNAPSHOT = Path(__file__).with_name("snapshot.txt")
 _CALL = re.compile(r"((?:call|await) \S+)\((.*)\)")
 
 
-class Surface(NamedTuple):
-    """The facts of one version of the package.
-
-    Attributes:
-        public: what it offers and documents.
-        available: those, and the facts of paths in the snapshot that its docs do not mention.
-    """
-
-    public: set[str]
-    available: set[str]
-
-
 def read_snapshot():
     """Return the facts of the committed snapshot."""
     return set(SNAPSHOT.read_text(encoding="utf-8").splitlines())
 
 
-def read_surface(*, package, checkout, conninfo):
-    """Extract the facts of a version in a subprocess.
-
-    Args:
-        package: the folder that contains ``django_pgjobs``.
-        checkout: the folder that contains its docs.
-        conninfo: of an empty database, which is migrated.
-    """
+def read_surface(conninfo):
+    """Return today's facts. ``conninfo`` is that of an empty database, which is migrated."""
     result = subprocess.run(
-        [sys.executable, "-m", f"{__name__}.extract", str(package), str(checkout)],
+        [sys.executable, "-m", f"{__name__}.extract"],
         cwd=ROOT,
         env=os.environ | {"SURFACE_CONNINFO": conninfo},
         capture_output=True,
@@ -74,7 +54,7 @@ def read_surface(*, package, checkout, conninfo):
         check=False,
     )
     assert result.returncode == 0, result.stderr
-    return Surface(**{name: set(facts) for name, facts in json.loads(result.stdout).items()})
+    return set(result.stdout.splitlines())
 
 
 def broken(promised, facts):

@@ -6,11 +6,9 @@ import dataclasses
 import json
 from contextlib import suppress
 from datetime import timedelta
-from importlib.util import find_spec
 from io import StringIO
 from pkgutil import resolve_name
 
-from django.apps import apps
 from django.core.management import BaseCommand, call_command, get_commands, load_command_class
 from django.utils import timezone
 
@@ -49,7 +47,7 @@ DATACLASSES = {
     "pgjobs_adopt_copy": ("", "administration.copies.Adoption"),
     "pgjobs_celery_report": ("tasks[].", "celery.moving.differences.TaskReport"),
     "pgjobs_import_beat": ("[].", "celery.moving.periodic_tasks.ImportedTask"),
-    "pgjobs_move_tenant": ("", "administration.tenant_moves.Moved"),
+    "pgjobs_move_tenant": ("", "administration.operations.tenant_moves.Moved"),
 }
 
 
@@ -60,7 +58,7 @@ def facts():
     flags = {name: ["--json"] for name in names if f"command {name} --json" in arguments}
     unknown = flags.keys() - EXAMPLES.keys() - DATACLASSES.keys()
     assert not unknown, f"Add {sorted(unknown)} to EXAMPLES in {__name__}."
-    yield from _json_facts({"pgjobs_health": [], **flags}, arguments)
+    yield from _json_facts({"pgjobs_health": [], **flags})
 
 
 def _argument_facts(name):
@@ -83,13 +81,10 @@ def _argument_facts(name):
     yield f"call manage.py:{name}({', '.join(required)})"
 
 
-def _json_facts(flags, arguments):
+def _json_facts(flags):
     job_id = _fill_tables()
     for name in filter(flags.__contains__, EXAMPLES):
         for example in EXAMPLES[name]:
-            if "--dry-run" in example and f"command {name} --dry-run" not in arguments:
-                # In an older release.
-                continue
             out = StringIO()
             # Health checks exit with 1 on this database.
             with suppress(SystemExit):
@@ -98,9 +93,6 @@ def _json_facts(flags, arguments):
             yield from (f"json {name}{mode} {key}" for key in _keys(json.loads(out.getvalue())))
     for name in flags.keys() & DATACLASSES.keys():
         prefix, path = DATACLASSES[name]
-        if "moving." in path and not find_spec(f"{PACKAGE}.celery.moving"):
-            # Older releases have no such subpackage.
-            path = path.replace("moving.", "")
         fields = dataclasses.fields(resolve_name(f"{PACKAGE}.{path}"))
         yield from (f"json {name} {prefix}{field.name}" for field in fields)
 
@@ -122,20 +114,21 @@ def _fail():
 
 def _fill_tables():
     """Write a row for each list in the JSON, because an empty list shows no keys."""
+    # They need the apps to be loaded.
     import django_pgjobs
-    from django_pgjobs.administration.operations import open_breaker
-    from django_pgjobs.administration.schedules import put_schedule
+    from django_pgjobs.models import JobWorker, Limit
+    from django_pgjobs.operations import open_breaker, put_schedule
+    from django_pgjobs.testing import run_jobs
 
     job = django_pgjobs.job(name="fail", breaker="bank", backoff=timedelta(hours=1))(_fail)
     failed = job.enqueue()
-    if "pgjobs_show" in get_commands():
-        resolve_name(f"{PACKAGE}.testing.run_jobs")(raise_errors=False)
+    run_jobs(raise_errors=False)
     job.enqueue()
-    open_breaker(None, "bank")
+    open_breaker("bank")
     now = timezone.now()
-    late = put_schedule(None, job, name="late", cron="@daily")
+    late = put_schedule(job, name="late", cron="@daily")
     type(late).objects.update(next_run_at=now - timedelta(days=1))
-    apps.get_model(PACKAGE, "JobWorker").objects.create(
+    JobWorker.objects.create(
         worker_id="host:1",
         hostname="host",
         pid=1,
@@ -144,6 +137,5 @@ def _fill_tables():
         started_at=now,
         heartbeat_at=now,
     )
-    with suppress(LookupError):
-        apps.get_model(PACKAGE, "Limit").objects.create(name="api", at_a_time=1)
+    Limit.objects.create(name="api", at_a_time=1)
     return failed.id

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import re
 from importlib import import_module
-from importlib.util import find_spec
 from inspect import Parameter
 from pathlib import Path
 from pkgutil import resolve_name
@@ -25,13 +24,9 @@ OPTIONS = {
 
 
 def facts():
-    yield from (f"setting {name}" for name in setting_names())
+    yield from (f"setting {name.upper()}" for name in _init_fields("conf.PgJobsSettings"))
     for source in (_options, _models, _admin, _pages, _metrics, _names_in_source, _sql_function):
         yield from source()
-
-
-def setting_names():
-    return {name.upper() for name in _init_fields("conf.PgJobsSettings")}
 
 
 def _init_fields(path):
@@ -63,13 +58,11 @@ def _admin():
 
 
 def _pages():
-    """Yield the URLs and template tags for a project's own pages; format 1 has none."""
-    if find_spec(f"{PACKAGE}.urls"):
-        urls = import_module(f"{PACKAGE}.urls")
-        yield from (f"url {urls.app_name}:{url.name} {url.pattern}" for url in urls.urlpatterns)
-    if find_spec(f"{PACKAGE}.templatetags"):
-        library = import_module(f"{PACKAGE}.templatetags.pgjobs").register
-        yield from (f"tag pgjobs {name}" for name in [*library.tags, *library.filters])
+    """Yield the URLs and template tags for a project's own pages."""
+    urls = import_module(f"{PACKAGE}.urls")
+    yield from (f"url {urls.app_name}:{url.name} {url.pattern}" for url in urls.urlpatterns)
+    library = import_module(f"{PACKAGE}.templatetags.pgjobs").register
+    yield from (f"tag pgjobs {name}" for name in [*library.tags, *library.filters])
 
 
 def _metrics():

@@ -34,7 +34,6 @@ PUBLIC_MODULES = (
 #: Dataclasses that programs receive and do not make. The reference shows only their fields.
 FIELDS_ONLY = {"EnqueueOptions", "ErrorGroup", "JobDefinition", "PreparedJob", "ScheduleOptions"}
 
-_DIRECTIVE = re.compile(r"^\.\. (\w+):: ([\w.]+).*(?:\n +:members: (.+))?", re.MULTILINE)
 _HEADING = re.compile(r"^### `([\w.]+)`$", re.MULTILINE)
 _IMPORT = re.compile(rf"from ({PACKAGE}[\w.]*) import (\([^)]+\)|[\w, ]+)")
 _DOTTED = re.compile(rf'("?)\b({PACKAGE}(?:\.\w+)+)')
@@ -47,7 +46,7 @@ def documented_paths(checkout):
     pages = [page for page in (checkout / "docs").rglob("*.md") if "_build" not in page.parts]
     for file in [checkout / "README.md", *pages, *(checkout / "example_project").rglob("*.py")]:
         text = file.read_text(encoding="utf-8")
-        paths.update(_autodoc_paths(text), _imported_paths(text), _mentioned_paths(text))
+        paths.update(_imported_paths(text), _mentioned_paths(text))
         if file.name == "api.md":
             paths.update(_heading_paths(text))
     return paths
@@ -99,18 +98,6 @@ def _exports(name):
 
 def _heading_paths(text):
     return [f"{PACKAGE}.{path}" for path in _HEADING.findall(text)]
-
-
-def _autodoc_paths(text):
-    """Yield the paths in Sphinx directives, which the docs of older releases use."""
-    current = PACKAGE
-    for directive, target, members in _DIRECTIVE.findall(text):
-        if directive in {"module", "currentmodule"}:
-            current = target
-        elif directive == "automodule":
-            yield from (f"{target}.{name}" for name in re.findall(r"\w+", members))
-        elif directive.startswith("auto"):
-            yield target if target.startswith(PACKAGE) else f"{current}.{target}"
 
 
 def _imported_paths(text):
