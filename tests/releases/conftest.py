@@ -6,7 +6,7 @@ from functools import cache
 
 import pytest
 
-from tests.releases.catalog import extract
+from tests.releases.catalog import PREVIOUS, extract
 from tests.releases.sites import new_site
 
 
@@ -14,6 +14,12 @@ from tests.releases.sites import new_site
 def code_of(tmp_path_factory):
     """Return a function that returns a folder with the files of a release."""
     return cache(lambda release: extract(release, tmp_path_factory.mktemp(str(release))))
+
+
+@pytest.fixture(scope="session")
+def previous(code_of):
+    """Return the folder with the files of the previous release."""
+    return code_of(PREVIOUS)
 
 
 @pytest.fixture

@@ -25,6 +25,9 @@ from tests.programs import require_client
 PROJECT = Path(__file__).with_name("project")
 TODAY = Path(django_pgjobs.__file__).parent.parent
 
+#: The line that a site has while it deploys from the previous release, or might roll back to it.
+WITH_DEFAULTS = "PGJOBS['DEFAULTS'] = '0.14'\n"
+
 #: The labels of the runs that all jobs of fill.py and use.py lead to.
 RUNS_OF_FORMAT_1 = [
     *("completed", "old", "dead", "failed", "retryable", "running", "scheduled", "pending"),
@@ -101,12 +104,14 @@ class Site:
         # A server that has just started grants expired leases one more term.
         self.settings += "\nPGJOBS['LEASE_DURATION'] = timedelta(seconds=6)"
         self.settings += "\nPGJOBS['HEARTBEAT_INTERVAL'] = timedelta(seconds=1)"
-        with self.start("-m", "django", "pgjobs_worker", "--maintain") as worker:
-            try:
-                wait_until(lambda: not self.values("SELECT id FROM jobs_active"), "all jobs end")
-            finally:
-                worker.kill()
-                print(self.values("SELECT to_jsonb(job) FROM jobs_active AS job"))
+        waiting = "SELECT queue_name || ' ' || status FROM jobs_active"
+        # Only a worker that is given Celery's queue takes the chord's last member.
+        tasks = ["celery pending"] if "approval" in ids else []
+        with self._working("--maintain"):
+            wait_until(lambda: self.values(waiting) == tasks, "all jobs end")
+            if tasks:
+                with self._working("--queues=celery"):
+                    wait_until(lambda: not self.values(waiting), "all Celery tasks end")
         runs = self.values("SELECT label FROM payroll_runs ORDER BY id")
         if "child" in ids:
             expected = RUNS_OF_FORMAT_3 if "approval" in ids else RUNS_OF_FORMAT_2
@@ -123,6 +128,15 @@ class Site:
             assert Counter(runs) == Counter(RUNS_OF_FORMAT_1)
         assert self.values("SELECT id FROM jobs_completed GROUP BY id HAVING count(*) > 1") == []
         assert check_invariants(self.connection) == []
+
+    @contextmanager
+    def _working(self, *options):
+        with self.start("-m", "django", "pgjobs_worker", *options) as worker:
+            try:
+                yield
+            finally:
+                worker.kill()
+                print(self.values("SELECT to_jsonb(job) FROM jobs_active AS job"))
 
     def values(self, query, *params):
         """Return the first column of a query."""

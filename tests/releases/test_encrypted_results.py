@@ -1,17 +1,17 @@
-"""What 0.6 does with encrypted values, if a site turns them on before its upgrade is complete."""
+"""The results, output and cursors that each pool encrypts can be read after a rollback."""
 
 from __future__ import annotations
 
 import pytest
 
 from django_pgjobs.definitions.arguments.encryption import new_key
-from tests.releases.catalog import RELEASES
+from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive
 
 JOBS = """
 import logging
-from django_pgjobs import EnqueuedJob, get_job, job
+from django_pgjobs import get_job, job
 
 def tell(context, secret):
     context.write(secret)
@@ -37,7 +37,6 @@ def resume(context):
 
 IMPORTS = """
 from django.core.management import call_command
-from django_pgjobs.exceptions import UndecodablePayload
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.testing import run_jobs
 from sealed_jobs import *
@@ -54,27 +53,20 @@ run_jobs()
 """
 
 READ = """
-for row in CompletedJob.objects.all():
-    handle = EnqueuedJob(row.pk, "", created=False)
-    assert "$encrypted" in handle.read_output().text
-    try:
-        raise AssertionError(handle.result)
-    except UndecodablePayload:
-        pass
+for handle in map(get_job, [1, 2, 3]):
+    assert handle.result == handle.read_output().text == "a secret"
 get_job(4).send("go")
-own = TELLERS[0].enqueue("plain")
-runs = run_jobs(raise_errors=False)
-assert {type(run.error) for run in runs if run.id == 4} == {UndecodablePayload}
-assert own.result == own.read_output().text == "plain"
+run_jobs()
+assert get_job(4).result == 1
 """
 
 
-def test_0_6_raises_an_error_instead_of_misreading_or_restarting(site, code_of, tmp_path):
+def test_the_previous_release_reads_what_todays_workers_encrypt(site, previous, tmp_path):
     (tmp_path / "sealed_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
-    common = f"PGJOBS.update(JOB_MODULES=['sealed_jobs'], ENCRYPTION_KEYS=[{new_key()!r}])"
-    site.settings = f"{common}; PGJOBS['ENCRYPT_RESULTS'] = True"
+    site.settings = WITH_DEFAULTS
+    site.settings += f"PGJOBS.update(JOB_MODULES=['sealed_jobs'], ENCRYPTION_KEYS=[{new_key()!r}])"
     site.run(IMPORTS + WRITE)
+    assert site.values("SELECT id FROM jobs_completed AS job WHERE job::text ~ 'a secret'") == []
 
-    site.settings = common
-    site.run(IMPORTS + READ, code=code_of(next(one for one in RELEASES if one.format == 8)))
+    site.run(IMPORTS + READ, code=previous)

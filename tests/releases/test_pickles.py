@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from tests.releases.catalog import RELEASES
-from tests.tiers import sample
+from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.slow
 
-#: The last release of each format that has all of the pickled classes.
-RECENT = {release.format: release for release in RELEASES if release.format >= 9}
 
-
-@pytest.mark.parametrize("release", sample(reversed(RECENT.values())), ids=str)
-def test_pickles_load_in_both_directions(site, code_of, release):
+def test_pickles_load_in_both_directions(site, previous):
+    site.settings = WITH_DEFAULTS
     site.manage("migrate")
-    old = site.python("pickles.py", code=code_of(release))
+    old = site.python("pickles.py", code=previous)
     assert site.python("pickles.py", old) == "loaded"
 
     new = site.python("pickles.py")
-    assert site.python("pickles.py", new, code=code_of(release)) == "loaded"
+    assert site.python("pickles.py", new, code=previous) == "loaded"

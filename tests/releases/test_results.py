@@ -1,10 +1,11 @@
-"""Results that 0.3 dropped and 0.4 began to store, read by the release that a site comes from."""
+"""Results that JSON has no form for, written by one release and read by another."""
 
 from __future__ import annotations
 
 import pytest
 
 from tests.releases.catalog import RELEASES
+from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive
 
@@ -57,27 +58,35 @@ run_jobs()
 """
 
 READ = """
-assert [get_job(n).result for n in range(1, 6)] == expected
+assert [get_job(n).result for n in range(1, 6)] == VALUES
 dependent = follow.using(after=[1, 2, 3, 4, 5]).enqueue()
 get_job(6).send("go")
 run_jobs()
-assert dependent.result == repr(expected)
-assert get_job(6).result == repr(expected[0])
+assert dependent.result == repr(VALUES)
+assert get_job(6).result == repr(VALUES[0])
 """
 
 
-@pytest.mark.parametrize(
-    ("old_format", "expected"), [(5, "[None] * 4 + VALUES[4:]"), (8, "VALUES")], ids=["0.3", "0.6"]
-)
-def test_the_previous_release_reads_what_it_always_did(
-    site, code_of, tmp_path, old_format, expected
-):
-    old = code_of(next(one for one in RELEASES if one.format == old_format))
+@pytest.fixture(autouse=True)
+def jobs(site, tmp_path):
     (tmp_path / "result_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
-    site.settings = "PGJOBS['JOB_MODULES'] = ['result_jobs']"
-    site.manage("migrate", "django_pgjobs", code=old)
+    site.settings = "PGJOBS['JOB_MODULES'] = ['result_jobs']\n"
 
+
+def test_the_previous_release_reads_todays_results(site, previous):
+    site.settings += WITH_DEFAULTS
     site.run(IMPORTS + WRITE)
 
-    site.run(f"{IMPORTS}expected = {expected}{READ}", code=old)
+    site.run(IMPORTS + READ, code=previous)
+
+
+def test_results_that_were_hidden_from_0_3_are_read(site, code_of, previous):
+    """The previous release encloses such results in a database that was upgraded from 0.3."""
+    site.manage("migrate", code=code_of(next(one for one in RELEASES if one.format == 5)))
+    site.run(IMPORTS + WRITE, code=previous)
+    assert len(site.values("SELECT id FROM jobs_completed WHERE result::jsonb ? '$unkept'")) == 4
+
+    site.manage("migrate")
+
+    site.run(IMPORTS + READ)

@@ -1,4 +1,4 @@
-"""A rolling deploy under load: processes of a release keep working on the newest schema."""
+"""A rolling deploy under load: the previous release keeps working on the newest schema."""
 
 from __future__ import annotations
 
@@ -11,20 +11,12 @@ import pytest
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.releases.catalog import RELEASES
-from tests.releases.sites import TODAY
+from tests.releases.sites import TODAY, WITH_DEFAULTS
 from tests.tiers import sample
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", "undo")
-
-ROLLING = [one for one in RELEASES if one.rolling]
-
-#: Each takes a minute, so CI deploys only from the last release.
-DEPLOYED = [
-    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[:-1] else one
-    for one in ROLLING
-]
 
 
 class Deployment:
@@ -58,23 +50,23 @@ class Deployment:
         assert [line for line in self.log.read_text().splitlines() if " ERROR " in line] == []
 
 
-@pytest.mark.parametrize("release", DEPLOYED, ids=str)
-def test_an_upgrade_and_its_rollback_run_each_job_once(release, code_of, site, tmp_path):
-    site.manage("migrate", code=code_of(release))
+def test_an_upgrade_and_its_rollback_run_each_job_once(previous, site, tmp_path):
+    site.settings = WITH_DEFAULTS
+    site.manage("migrate", code=previous)
     site.connection.execute("CREATE TABLE payroll_runs (id bigserial, label text)")
     site.connection.execute("INSERT INTO tenant_config VALUES (7, 2)")
     rounds = []
 
     with ExitStack() as stack:
-        running = Deployment(site, code_of(release), tmp_path / "old", stack)
+        running = Deployment(site, previous, tmp_path / "old", stack)
         running.wait_for_jobs()
         site.manage("migrate")
         running.wait_for_jobs()
-        for name, code in (("new", TODAY), ("rollback", code_of(release))):
-            previous, running = running, Deployment(site, code, tmp_path / name, stack)
+        for name, code in (("new", TODAY), ("rollback", previous)):
+            replaced, running = running, Deployment(site, code, tmp_path / name, stack)
             running.wait_for_jobs()
-            rounds.append(previous.stop_producer())
-            previous.stop_worker()
+            rounds.append(replaced.stop_producer())
+            replaced.stop_worker()
             running.wait_for_jobs()
         rounds.append(running.stop_producer())
         # The producers don't wait for the workers, so a slow machine builds up a backlog.

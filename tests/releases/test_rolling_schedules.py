@@ -9,8 +9,7 @@ from itertools import pairwise
 import pytest
 
 from tests.fixtures.workers import PATIENCE, wait_until
-from tests.releases.catalog import RELEASES
-from tests.releases.sites import TODAY
+from tests.releases.sites import TODAY, WITH_DEFAULTS
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
@@ -18,19 +17,16 @@ PUT = """
 from django_pgjobs import operations
 operations.put_schedule("payroll.jobs.close_year", name="tick", every=1, catch_up="catch_up")
 """
-STRICT = "PGJOBS['STRICT_SCHEDULES'] = True"
 RUNS = (
     "SELECT (meta ->> 'slot')::timestamptz FROM jobs_completed WHERE meta ->> 'schedule' = 'tick'"
 )
 
 
-def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(code_of, site):
-    # The last release without STRICT_SCHEDULES.
-    old = code_of([release for release in RELEASES if release.format == 15][-1])
+def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(previous, site):
+    site.settings = WITH_DEFAULTS
 
     @contextmanager
     def running(code, command="pgjobs_worker", *options):
-        site.settings = STRICT if code == TODAY else ""
         with site.start("-m", "django", command, *options, code=code) as process:
             try:
                 yield
@@ -44,17 +40,16 @@ def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(code_of, site)
         goal = len(site.values(query)) + 3
         wait_until(lambda: len(site.values(query)) >= goal, query)
 
-    site.manage("migrate", code=old)
+    site.manage("migrate", code=previous)
     site.connection.execute("CREATE TABLE payroll_runs (id bigserial, label text)")
-    site.run(PUT, code=old)
-    with running(old, "pgjobs_worker", "--maintain"):
+    site.run(PUT, code=previous)
+    with running(previous, "pgjobs_worker", "--maintain"):
         wait_for(RUNS)
-        site.settings = STRICT
         site.manage("migrate")
         site.run(PUT)
         wait_for(RUNS)
-    with running(TODAY, "pgjobs_worker", "--maintain"), running(old):
-        wait_for(f"{RUNS} AND meta ->> 'exclusive' IS NOT NULL")
+    with running(TODAY, "pgjobs_worker", "--maintain"), running(previous):
+        wait_for(RUNS)
     # Runs that wait for each other when the rollback comes.
     with running(TODAY, "pgjobs_maintain"):
         wait_for("SELECT id FROM jobs_active")
@@ -62,10 +57,10 @@ def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(code_of, site)
         "UPDATE jobs_active SET status = 'blocked', held_cost = 1, "
         "held_by = 'limit django_pgjobs.schedule/tenant 0,' || (meta ->> 'exclusive') RETURNING id"
     )
-    with running(old, "pgjobs_worker", "--maintain"):
+    with running(previous, "pgjobs_worker", "--maintain"):
         left = "SELECT id FROM jobs_active WHERE id = ANY (%s)"
         wait_until(lambda: not site.values(left, waiting), "the waiting runs end")
-        wait_for(f"{RUNS} AND meta ->> 'exclusive' IS NULL")
+        wait_for(RUNS)
         site.connection.execute("UPDATE cron_schedules SET enabled = false")
         wait_until(lambda: not site.values("SELECT id FROM jobs_active"), "all runs end")
 

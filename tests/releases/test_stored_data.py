@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import ANY
+
 import pytest
 
 from django_pgjobs.states import JobStatus
-from tests.releases.catalog import RELEASES
-from tests.releases.sites import new_site
+from tests.releases.catalog import PREVIOUS, RELEASES
+from tests.releases.sites import WITH_DEFAULTS, new_site
 from tests.tiers import sample
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
@@ -15,14 +17,17 @@ FORMAT_1, FORMAT_2 = RELEASES[:2]
 
 #: The oldest data passes through every migration, and the newest has every kind of row.
 UPGRADED = [
-    pytest.param(release, marks=pytest.mark.exhaustive) if release in RELEASES[1:-1] else release
-    for release in RELEASES
+    pytest.param(FORMAT_1, "", id=str(FORMAT_1)),
+    *(pytest.param(one, "", id=str(one), marks=pytest.mark.exhaustive) for one in RELEASES[1:]),
+    pytest.param(PREVIOUS, WITH_DEFAULTS, id=f"{PREVIOUS} with DEFAULTS"),
 ]
 
 HISTORY_FILES = """
     SELECT relfilenode FROM pg_class
     WHERE relkind = 'r' AND relname ~ '^(jobs_completed|job_attempts)_' ORDER BY relname
 """
+
+NEXT_RUNS = "SELECT (name, next_run_at)::text FROM cron_schedules ORDER BY id"
 
 
 def upgraded(table, row, release):
@@ -40,6 +45,30 @@ def upgraded(table, row, release):
     return row
 
 
+def declared_again(table, row):
+    """Return a row that mirrors the code as ``migrate`` writes it with today's defaults."""
+    if table == "cron_schedules" and row["owner"]:
+        # The scheduler computes the next run again.
+        row = row | {"next_run_at": ANY}
+        if "one_at_a_time" in row:
+            row["one_at_a_time"] = True
+    if table == "job_hooks":
+        row = row | {"max_attempts": 25}
+    if table == "pgjobs_declarations":
+        queue, attempts = "celery", 1
+        if row["job_name"].startswith("payroll.jobs."):
+            queue, attempts = "default", 25
+        if row["job_name"] == "django_pgjobs.celery.settle":
+            queue, attempts = "pgjobs.celery", 10
+        row = row | {
+            "queue_name": queue,
+            "max_attempts": attempts,
+            "priority": 0,
+            "payload_version": 1,
+        }
+    return row
+
+
 @pytest.fixture(scope="module")
 def new_schema(conninfo):
     with new_site(conninfo, "new") as site:
@@ -48,13 +77,15 @@ def new_schema(conninfo):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", UPGRADED, ids=str)
-def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, new_schema):
+@pytest.mark.parametrize(("release", "line"), UPGRADED)
+def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, site, new_schema):
+    site.settings = line
     has_mark = release.format >= 12
     if has_mark:
-        site.settings = "PGJOBS['ENVIRONMENT'] = 'production'"
+        site.settings += "PGJOBS['ENVIRONMENT'] = 'production'"
     ids = site.fill(code_of(release))
     before, files = site.rows(), site.values(HISTORY_FILES)
+    next_runs = site.values(NEXT_RUNS)
     statuses = {job["status"] for job in before["jobs_active"] + before["jobs_completed"]}
     assert statuses == set(JobStatus.values)
     if has_mark:
@@ -67,10 +98,14 @@ def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, ne
     after = site.rows()
     for table, rows in before.items():
         kept = [{column: row[column] for column in rows[0]} for row in after[table] if rows]
-        assert [row for row in rows if upgraded(table, row, release) not in kept] == [], table
+        expected = [upgraded(table, row, release) for row in rows]
+        if line != WITH_DEFAULTS:
+            expected = [declared_again(table, row) for row in expected]
+        assert [row for row in expected if row not in kept] == [], table
     assert site.values(HISTORY_FILES) == files
     assert site.schema() == new_schema
     site.finish(ids)
+    assert site.values(NEXT_RUNS) == next_runs
 
 
 def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):
@@ -138,18 +173,3 @@ def test_new_objects_join_our_tables_in_a_schema_that_is_not_the_first(code_of, 
         "SELECT relnamespace::regnamespace::text FROM pg_class WHERE relname ~ '^job' UNION "
         "SELECT pronamespace::regnamespace::text FROM pg_proc WHERE proname ~ '^pgjobs_'"
     ) == ["pgjobs"]
-
-
-def test_web_processes_of_format_1_still_enqueue_after_the_migration(code_of, site):
-    site.manage("migrate", code=code_of(FORMAT_1))
-    site.manage("migrate")
-
-    site.run(
-        "from django_pgjobs import enqueue_many\n"
-        "from payroll.jobs import pay\n"
-        "pay.using(idempotency_key='k').enqueue(label='one')\n"
-        "for count in (2, 2000): enqueue_many([pay.prepare(label='many')] * count)",
-        code=code_of(FORMAT_1),
-    )
-
-    assert site.values("SELECT count(*) FROM jobs_active WHERE status = 'pending'") == [2003]

@@ -1,21 +1,31 @@
-"""Workers of 0.3 beside today's, with values that only one of them writes."""
+"""Arguments, steps and messages that JSON has no form for, written by one release for another."""
 
 from __future__ import annotations
 
 import pytest
 
 from django_pgjobs.definitions.arguments.encryption import new_key
-from tests.releases.catalog import RELEASES
+from tests.releases.catalog import PREVIOUS, RELEASES
+from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive
 
 JOBS = """
+from dataclasses import dataclass
 from django.core.exceptions import ValidationError
 from django_pgjobs import get_job, job
 
 @job(max_attempts=1)
 def take(value):
     return repr(value)
+
+@dataclass
+class Point:
+    x: int
+
+@job(max_attempts=1)
+def draw(point: Point):
+    return repr(point)
 
 @job(encrypt=True)
 def hide(value):
@@ -44,28 +54,61 @@ from django_pgjobs.testing import advance, run_jobs
 from value_jobs import *
 """
 
+WRITE = """
+call_command("migrate")
+a, b, c = flow.enqueue(True), flow.enqueue(False), catch.enqueue(False)
+catch.enqueue(True)
+run_jobs()
+a.send("go"), b.send("go", {3}), c.send("go")
+take.enqueue({4: 5}), hide.enqueue((6,)), draw.enqueue(Point(7))
+"""
+FINISH = "advance('2 days'); run_jobs()"
+
 RESULTS = "SELECT result FROM jobs_completed ORDER BY id"
+INVALID = "{'email': ['Invalid.']}"
+EXPECTED = ["[(1, 2), None]", "[None, {3}]", "(1, 2)", INVALID, "{4: 5}", "(6,)", "Point(x=7)"]
 
 
-def test_an_old_worker_leaves_new_types_to_a_new_one(site, code_of, tmp_path):
-    old = code_of(next(one for one in RELEASES if one.format == 5))
+def first_of_format(number):
+    return next(release for release in RELEASES if release.format == number)
+
+
+@pytest.fixture(autouse=True)
+def jobs(site, tmp_path):
     (tmp_path / "value_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
-    site.settings = f"PGJOBS['ENCRYPTION_KEYS'] = [{new_key()!r}]"
-    begin = "a, b, c = flow.enqueue(True), flow.enqueue(False), catch.enqueue(False)"
-    then = (
-        "a.send('go'); b.send('go', {3}); c.send('go'); take.enqueue({4: 5}); hide.enqueue((6,))"
-    )
-    site.run(f"{IMPORTS}call_command('migrate'); {begin}; run_jobs(); {then}")
+    site.settings = f"PGJOBS['ENCRYPTION_KEYS'] = [{new_key()!r}]\n"
 
-    work = "catch.enqueue(True); call_command('pgjobs_worker', '--until-empty')"
-    site.run(IMPORTS + work, code=old)
 
-    assert site.values(RESULTS) == ["(1, 2)"]
-    requeued = "SELECT count(DISTINCT job_id) FROM job_attempts WHERE error_message ~ 'needs'"
-    assert site.values(requeued) == [4]
-    site.run(IMPORTS + "advance('2 days'); run_jobs()")
-    assert site.values(RESULTS) == [
-        *("[(1, 2), None]", "[None, {3}]", "(1, 2)", "{4: 5}", "(6,)"),
-        "{'email': ['Invalid.']}",
-    ]
+@pytest.mark.parametrize(
+    ("release", "line"),
+    [(first_of_format(11), ""), (PREVIOUS, ""), (PREVIOUS, WITH_DEFAULTS)],
+    ids=["0.9", "previous", "previous with DEFAULTS"],
+)
+def test_the_values_of_a_release_arrive_with_their_types(site, code_of, release, line):
+    site.settings += line
+    site.run(IMPORTS + WRITE, code=code_of(release))
+    site.manage("migrate")
+
+    site.run(IMPORTS + FINISH)
+
+    assert site.values(RESULTS) == EXPECTED
+
+
+def test_todays_values_arrive_with_their_types_after_a_rollback(site, previous):
+    site.settings += WITH_DEFAULTS
+    site.run(IMPORTS + WRITE)
+
+    site.run(IMPORTS + FINISH, code=previous)
+
+    assert site.values(RESULTS) == EXPECTED
+
+
+def test_the_error_of_a_step_that_failed_in_0_3_is_raised_again(site, code_of):
+    begin = "catch.enqueue(True); call_command('pgjobs_worker', '--until-empty')"
+    site.run(f"{IMPORTS}call_command('migrate'); {begin}", code=code_of(first_of_format(5)))
+    site.manage("migrate")
+
+    site.run(IMPORTS + FINISH)
+
+    assert site.values(RESULTS) == [INVALID]

@@ -33,9 +33,9 @@ def enqueue(job, label, at_first=None, arguments=None, **options):
     return enqueued
 
 
-def work_until(condition):
+def work_until(condition, *options):
     """Run a worker until a SQL condition holds, and kill it."""
-    command = [sys.executable, "-m", "django", "pgjobs_worker"]
+    command = [sys.executable, "-m", "django", "pgjobs_worker", *options]
     with subprocess.Popen(command, env=os.environ | {"FILLING": "1"}, stdout=sys.stderr) as worker:
         try:
             deadline = monotonic() + 60
@@ -50,8 +50,13 @@ def configure():
     from django.contrib.auth.models import Permission, User
     from payroll import jobs
 
-    from django_pgjobs.administration import operations, schedules
+    from django_pgjobs.administration import operations
     from django_pgjobs.models import QueueConfig, TenantConfig
+
+    if jobs.VERSION < (0, 14):
+        from django_pgjobs.administration import schedules
+    else:
+        from django_pgjobs.administration.operations import schedules
 
     operator = User.objects.create(username="operator", is_staff=True)
     operator.user_permissions.set(
@@ -144,6 +149,11 @@ def fill_format_3():
         tasks.count_hours.s(8).set(countdown=jobs.LATER.total_seconds()),
     ]
     chord(members)(tasks.add_hours.s())
+    work_until(
+        "NOT EXISTS (SELECT FROM jobs_active "
+        "WHERE queue_name = 'celery' AND status IN ('pending', 'running'))",
+        "--queues=celery",
+    )
 
 
 def fill_format_4():

@@ -16,16 +16,20 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
 @job(name="pickles.pay", unique_by="amount")
-def pay(*, amount: int): ...
+def pay(*, amount: int):
+    return amount, "EUR"
 
 
 def plain_values():
-    # It needs the models.
+    # They need the models.
+    from django_pgjobs.operations import Erasure, UnsuccessfulFilter
     from django_pgjobs.outbox import Event
 
     return [
         EnqueuedJob(7, "pay", created=True),
         Batch(7),
+        Erasure(jobs=2, running=[7]),
+        UnsuccessfulFilter(queue="mail", fault="site"),
         StepState("charge", "step", "completed", NOON, NOON, None, None, {"net": 3}),
         ShownProgress("running", 50, 1, 2, "Half"),
         Event(id="7", source="shop", type="paid", time=NOON, data={}, key=None, address="a"),
@@ -34,13 +38,20 @@ def plain_values():
 
 
 def dump():
+    from django_pgjobs.testing import run_jobs
+
+    finished = pay.enqueue(amount=3)
+    run_jobs()
+    assert finished.result == (3, "EUR")
     handle = get_job(pay.enqueue(amount=1).id)
-    sys.stdout.write(pickle.dumps([handle, handle.read_output(), *plain_values()]).hex())
+    values = [finished, handle, handle.read_output(), *plain_values()]
+    sys.stdout.write(pickle.dumps(values).hex())
 
 
 def check(text):
-    handle, output, *values = pickle.loads(bytes.fromhex(text))  # noqa: S301 - our own
+    finished, handle, output, *values = pickle.loads(bytes.fromhex(text))  # noqa: S301 - our own
     assert values == copy.deepcopy(values) == plain_values()
+    assert (finished.status, finished.result) == ("completed", (3, "EUR"))
     assert output == handle.read_output()
     (enqueued,) = enqueue_many([values[-1]])
     assert enqueued.created

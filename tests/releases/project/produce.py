@@ -12,8 +12,7 @@ from django.db import transaction
 def enqueue_round(name):
     from payroll import jobs
 
-    from django_pgjobs import enqueue_batch
-    from django_pgjobs.administration import operations
+    from django_pgjobs import enqueue_batch, operations
 
     first = jobs.pay.using(tenant=7, idempotency_key=name).enqueue(label=f"parent {name}")
     jobs.pay.using(after=first).enqueue(label=f"child {name}")
@@ -25,7 +24,7 @@ def enqueue_round(name):
         on_success=jobs.pay.prepare(label=f"callback {name}"),
     )
     booking = jobs.book.using(delay=jobs.LATER).enqueue(label=name)
-    operations.cancel(None, [booking.id])
+    operations.cancel([booking.id])
 
 
 if __name__ == "__main__":

@@ -59,17 +59,16 @@ def unblock(ids):
     from django.contrib.auth.models import User
     from payroll import jobs
 
-    from django_pgjobs import get_job
-    from django_pgjobs.administration import operations
+    from django_pgjobs import get_job, operations
 
     operator = User.objects.get(username="operator")
-    operations.close_breaker(operator, "bank")
-    operations.resume(operator, "paused")
-    operations.redrive(operator, [ids["dead"]])
+    operations.close_breaker("bank", user=operator)
+    operations.resume("paused", user=operator)
+    operations.redrive([ids["dead"]], user=operator)
     assert jobs.pay.using(idempotency_key="once").enqueue(label="twice").id == ids["scheduled"]
     assert jobs.pay.enqueue(label="new").id > max(ids.values())
     if "booking" in ids:
-        operations.cancel(operator, [ids["booking"]])
+        operations.cancel([ids["booking"]], user=operator)
         jobs.post.enqueue(account=1, label="post 6")
         assert not jobs.remind.enqueue(label="reminder").created
         # The rate limit is still used up, or else the mail would be pending.
@@ -78,7 +77,7 @@ def unblock(ids):
     if "approval" in ids:
         assert not get_job(ids["approval"]).send("first", "no")
         assert get_job(ids["approval"]).send("second", "too")
-        assert operations.resume_job(operator, jobs.archive)
+        assert operations.resume_job(jobs.archive, user=operator)
     if "refund" in ids:
         assert get_job(ids["refund"]).send("account", "DE02")
     if "paused report" in ids:

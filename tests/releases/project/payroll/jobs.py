@@ -78,7 +78,7 @@ if HAS_FORMAT_2:
     def mail(*, label: str):
         note(label)
 
-    @job(at_a_time=2)
+    @job(**{"concurrency" if HAS_FORMAT_3 else "at_a_time": 2})
     def export(*, label: str):
         note(label)
 
