@@ -12,10 +12,15 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import DatabaseError, transaction
 
 from ...conf import get_settings
+from ...definitions.arguments.catalogs import get_catalog
 from ...definitions.arguments.encryption import upcast_arguments
+from ...definitions.arguments.generated import check_attempt
+from ...definitions.arguments.inputs import from_scheduled_run
+from ...definitions.arguments.signatures import parameter_annotation
+from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...definitions.schedules.mistakes import find_mistakes
-from ...exceptions import EncryptionKeyMissing, InvalidSchedule, UndecodablePayload
+from ...exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
 from ...models import CronSchedule
 from ...parsing.suggestions import nearest
 from ...translation import gettext as _
@@ -70,8 +75,9 @@ def find_warnings(alias: str) -> Iterator[tuple[str, str]]:
         yield from _with_subject(group, _job_warnings(name))
     for expression, group in sorted(_group_by(rows, attrgetter("cron_expression")).items()):
         yield from _with_subject(group, find_mistakes(expression))
-    for group in _group_by(rows, _argument_shape).values():
-        yield from _with_subject(group, _argument_warnings(group[0]))
+    for name, group in by_job.items():
+        if definition := registry.load(name):
+            yield from _find_misfits(definition, group)
     for name, group in by_job.items():
         yield from _find_duplicates(name, group, paused)
 
@@ -91,30 +97,60 @@ def _with_subject(rows: list[CronSchedule], warnings: list[str]) -> list[tuple[s
     return [(f"Schedule {rows[0].name!r}{more}", warning) for warning in warnings]
 
 
-def _argument_shape(row: CronSchedule) -> Hashable:
-    """Return what decides whether a schedule's arguments fit the parameters of its job."""
-    names = frozenset(row.payload) if isinstance(row.payload, dict) else None
-    return row.job_name, row.payload_version, names
-
-
-def _argument_warnings(row: CronSchedule) -> list[str]:
-    definition = registry.load(row.job_name)
-    if definition is None:
-        return []
-    error: Exception | None
-    try:
-        error = definition.find_argument_error(upcast_arguments(row, with_files=False))
-    except _MISSING_KEY_ERRORS:
-        return []
-    except UndecodablePayload as undecodable:
-        error = undecodable
-    if error is None:
-        return []
+def _find_misfits(
+    definition: JobDefinition, rows: list[CronSchedule]
+) -> Iterator[tuple[str, str]]:
+    """Yield a warning for each way in which the arguments of a job's schedules don't fit it."""
+    takes_objects = any(
+        get_catalog(parameter_annotation(definition.receiver, name)).has_objects
+        for name in definition.signature.parameters
+    )
+    # Whether an object can be built depends on its data. Otherwise only the names matter.
+    groups = _group_by(rows, _argument_data if takes_objects else _argument_names).values()
+    misfits = defaultdict(list)
+    for group in groups:
+        if error := _find_argument_error(definition, group[0]):
+            misfits[str(error)] += group
     text = _(
         "Its stored arguments no longer fit the job, so its runs will fail. Save the schedule "
         "with new arguments, or give the job an upcast."
     )
-    return [f"{text} {error}"]
+    for problem, group in misfits.items():
+        # Only the user can repair them, so name each.
+        labels = ", ".join(map(_label, group))
+        yield from _with_subject(group, [f"{text} {problem} [{labels}]"])
+
+
+def _label(row: CronSchedule) -> str:
+    return f"{row.name!r} of tenant {row.tenant_id}" if row.tenant_id else repr(row.name)
+
+
+def _argument_data(row: CronSchedule) -> Hashable:
+    return row.payload_version, repr(row.payload)
+
+
+def _argument_names(row: CronSchedule) -> Hashable:
+    return row.payload_version, frozenset(row.payload) if isinstance(row.payload, dict) else None
+
+
+def _find_argument_error(definition: JobDefinition, row: CronSchedule) -> Exception | None:
+    """Build a schedule's arguments as a worker would, and return the error that it would get."""
+
+    def read() -> dict[str, Any]:
+        return from_scheduled_run(definition.receiver, upcast_arguments(row, with_files=False))
+
+    def build() -> dict[str, Any]:
+        return definition.rebuild_arguments(read())
+
+    try:
+        if error := definition.find_argument_error(read()):
+            return error
+        check_attempt(definition.receiver, read(), build(), build, is_converted=True)
+    except _MISSING_KEY_ERRORS:
+        return None
+    except (InvalidPayload, UndecodablePayload) as unusable:
+        return unusable
+    return None
 
 
 def _find_duplicates(

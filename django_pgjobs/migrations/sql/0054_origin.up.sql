@@ -14,3 +14,27 @@ CREATE TABLE pgjobs_origin (
 
 -- Every worker reads it, even with the grants of an older release.
 GRANT SELECT ON pgjobs_origin TO PUBLIC;
+
+-- Up to 0.14, a site without DEFAULTS applied expires_at only until a job's first start. Such a site's declarations
+-- have no queue. Its started jobs lose their expiry if is_late_retry would cancel them, now or later.
+UPDATE jobs_active AS job
+SET expires_at = NULL
+WHERE job.expires_at IS NOT NULL
+    AND NOT EXISTS (SELECT FROM pgjobs_declarations WHERE pgjobs_declarations.queue_name IS NOT NULL)
+    -- A worker that applies the expiry to retries has left this mark.
+    AND (job.meta ? 'expiring_claim') IS NOT TRUE
+    -- The rest is the fragment is_late_retry. A superseded job is cancelled in any case, so it needs no exception.
+    AND CASE
+        WHEN job.started_at IS NULL OR job.meta #> '{data,pgjobs_max_age}' BETWEEN '0' AND '1e11' THEN false
+        WHEN (SELECT saved.cursor IS NOT NULL FROM job_cursors AS saved WHERE saved.job_id = job.id) THEN false
+        WHEN EXISTS (
+            SELECT FROM pgjobs_steps AS step
+            WHERE step.job_id = job.id AND (step.result IS NOT NULL OR step.kind <> 'step')
+        ) THEN false
+        ELSE job.meta ? 'outages'
+            OR EXISTS (SELECT FROM pgjobs_steps AS step WHERE step.job_id = job.id AND step.error IS NOT NULL)
+            OR (
+                SELECT latest.outcome <> 'snoozed' OR latest.error_class IS NOT NULL
+                FROM pgjobs_last_ending(job.id, job.generation, job.claims - (job.status = 'running')::integer) AS latest
+            )
+    END;
