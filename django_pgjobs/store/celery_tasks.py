@@ -110,3 +110,9 @@ def is_task_next(connection: Executor, queue: str) -> bool | None:
     """Return whether a task is at the front of a queue; None if the queue is empty or paused."""
     is_next: bool | None = fetch_value(connection, "celery_tasks/is_task_next", {"queue": queue})
     return is_next
+
+
+def list_unserved_queues(connection: Executor, *, unresponsive_after: timedelta) -> list[str]:
+    """Return the queues that have pending jobs, and that no live worker serves."""
+    params = {"unresponsive_after": unresponsive_after}
+    return fetch_values(connection, "celery_tasks/list_unserved_queues", params)

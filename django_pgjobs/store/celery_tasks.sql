@@ -196,3 +196,18 @@ SELECT (
     FROM jobs_active AS job
     WHERE job.id = (SELECT min(front.job_id) FROM tenants_with_jobs(%(queue)s::text, -1, 1) AS front)
 ) AS is_task
+
+
+-- celery_tasks/list_unserved_queues: list the queues that have pending jobs, and no live worker.
+--
+-- unresponsive_after  interval  how long after its last heartbeat a worker still counts
+--
+-- Returns `queue_name` of each.
+-- Index   jobs_active_claim
+SELECT DISTINCT pending.queue_name
+FROM (@pending_queues(NULL::integer)) AS pending
+WHERE NOT EXISTS (
+    SELECT FROM job_workers
+    WHERE pending.queue_name = ANY (job_workers.queues)
+        AND job_workers.heartbeat_at > statement_timestamp() - %(unresponsive_after)s::interval
+)

@@ -1,6 +1,6 @@
-"""Checkups: a running worker looks for missing maintenance, and for schedules that differ.
+"""Checkups: a running worker looks for missing maintenance, unserved tasks and unsynced schedules.
 
-Both are normal for a moment during a deploy, so a check at startup can't judge them. The worker
+All are normal for a moment during a deploy, so a check at startup can't judge them. The worker
 writes the differing schedules to its row, because the process that checks health may run other
 code, and doesn't know how long they have differed.
 """
@@ -21,6 +21,7 @@ from ..shards import on_shard
 from ..store.execute import WorkerId
 from ..store.monitoring.workers import read_vitals, record_unsynced_schedules
 from .outages import describe
+from .unserved_tasks import find_unserved_tasks, warn_of_unserved_tasks
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -31,8 +32,8 @@ _FIRST_CHECKUP_AFTER: Final = 5.0
 _RECHECK_AFTER: Final = 10.0
 _CHECKUP_EVERY: Final = 60.0
 
-#: How many checkups in a row must find no maintenance before the worker warns. After only one, it
-#: may be starting, or changing its leader.
+#: How many checkups in a row must miss a process before the worker warns. After only one, that
+#: process may be starting, or maintenance may be changing its leader.
 _MISSES_BEFORE_WARNING: Final = 2
 
 
@@ -45,6 +46,8 @@ class Checkup:
     worker_id: WorkerId
     maintains: bool
     _misses: int = field(default=0, init=False)
+    #: For each queue with unserved Celery tasks, how many checkups in a row have found it so.
+    _unserved: dict[str, int] = field(default_factory=dict, init=False)
 
     def run(self, stopping: Event) -> None:
         """Check at intervals until ``stopping`` is set, and keep no connection in between."""
@@ -62,6 +65,7 @@ class Checkup:
         with on_shard(self.settings.database):
             if not self.maintains:
                 self._look_for_maintenance()
+            self._look_for_unserved_tasks()
             names = list_unsynced(self.registry)
         record_unsynced_schedules(
             connections[self.settings.database],
@@ -69,8 +73,15 @@ class Checkup:
             worker_id=self.worker_id,
             owner=self.settings.schedule_owner,
         )
-        may_warn_soon = 0 < self._misses < _MISSES_BEFORE_WARNING
+        all_misses = [self._misses, *self._unserved.values()]
+        may_warn_soon = any(0 < misses < _MISSES_BEFORE_WARNING for misses in all_misses)
         return bool(names) or may_warn_soon
+
+    def _look_for_unserved_tasks(self) -> None:
+        queues = find_unserved_tasks(self.settings, self.registry)
+        self._unserved = {queue: self._unserved.get(queue, 0) + 1 for queue in queues}
+        lasting = [queue for queue in queues if self._unserved[queue] == _MISSES_BEFORE_WARNING]
+        warn_of_unserved_tasks(lasting, self.settings.database)
 
     def _look_for_maintenance(self) -> None:
         alias = self.settings.database

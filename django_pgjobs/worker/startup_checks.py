@@ -38,6 +38,7 @@ from .outages import describe
 from .pools.pool import list_needed_pools
 from .role_checks import check_roles
 from .run.outcomes.legacy_results import has_legacy_results
+from .unserved_tasks import find_unserved_tasks, warn_of_unserved_tasks
 from .watchdog import empty_context_arguments, run_in_thread
 
 logger = logging.getLogger("django_pgjobs")
@@ -107,6 +108,21 @@ class StartupChecks:
             yield
         finally:
             stopping.set()
+        # Such a worker usually exits before its first checkup.
+        if self.options.until_empty:
+            for settings in self.options.served:
+                run_in_thread(self._check_tasks_left, settings, within=_LONGEST_CHECK)
+
+    def _check_tasks_left(self, settings: PgJobsSettings) -> None:
+        try:
+            queues = find_unserved_tasks(settings, registry)
+        except DatabaseError as error:
+            logger.warning("Could not look for waiting Celery tasks: %s", describe(error))
+            return
+        finally:
+            _close_connections()
+        # The worker's row is gone, so its own queues look unserved if it was stopped early.
+        warn_of_unserved_tasks(queues.difference(self.options.queues or ()), settings.database)
 
     def _check_database(self, settings: PgJobsSettings) -> None:
         jobs = registry if self.celery_tasks is None else self.celery_tasks
@@ -188,16 +204,20 @@ def check_schedules(alias: str, *, syncs: bool = False) -> None:
         logger.warning("Could not compare the schedules with the database: %s", describe(error))
         return
     finally:
-        # The process doesn't otherwise use Django's connections, but call_command's caller may.
-        for connection in connections.all(initialized_only=True):
-            if not connection.in_atomic_block:
-                connection.close()
+        _close_connections()
     if names:
         logger.warning(
             "Schedules differ between the code and the database: %s. If this is the latest code, "
             "run manage.py migrate or pgjobs_schedules --sync.",
             ", ".join(names),
         )
+
+
+def _close_connections() -> None:
+    # The process doesn't otherwise use Django's connections, but call_command's caller may.
+    for connection in connections.all(initialized_only=True):
+        if not connection.in_atomic_block:
+            connection.close()
 
 
 def _sync_schedules() -> None:
