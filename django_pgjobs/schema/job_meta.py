@@ -68,7 +68,7 @@ ANCESTORS: Final = "ancestors"
 #: The requests to cancel children that no longer apply after a redrive.
 OVERRULED: Final = "overruled"
 
-#: Its counts of attempts that outages have excused.
+#: Its counts of unsuccessful attempts by cause: free retries, as after outages, and timeouts.
 OUTAGES: Final = "outages"
 #: Its part of a chunk that has failed and was split.
 SPLIT: Final = "split"

@@ -58,6 +58,12 @@ def hang(context, obeys=False):
         threading.Event().wait(0.005)
 
 
+def save_and_hang(context):
+    # In place of save_cursor(), because the process has no database.
+    context._has_saved_progress = True
+    hang(context)
+
+
 def write(context):
     context.write("first")
     is_stored = context._output.flush()
@@ -150,6 +156,7 @@ def register(jobs):
         jobs.add(JobDefinition(name=function.__name__, function=function))
     jobs.add(JobDefinition(name="hang", function=hang, timeout="2 h", progress_timeout="1 h"))
     jobs.add(JobDefinition(name="extended", function=hang))
+    jobs.add(JobDefinition(name="saved", function=save_and_hang))
     jobs.add(ShieldedJob(name="shielded", function=hang, timeout=False, progress_timeout="1 h"))
     jobs.add(JobDefinition(name="count_jobs", function=count_jobs, chunk=2))
 

@@ -119,7 +119,8 @@ class JobContext(BaseWriter, BaseJobContext):
     _keeps_partial_work: bool = field(default=False, repr=False)
     # The payload has encrypted arguments.
     _has_encrypted: bool = field(default=False, repr=False)
-    _has_saved_cursor: bool = field(default=False, repr=False)
+    # This attempt has saved a cursor or finished a step.
+    _has_saved_progress: bool = field(default=False, repr=False)
     # The handler has enqueued a job that supersedes this one.
     _has_replaced_itself: bool = field(default=False, repr=False)
 
@@ -283,7 +284,7 @@ class JobContext(BaseWriter, BaseJobContext):
 
         with on_shard(self.database):
             retry_through_outage(self, store)
-        self._has_saved_cursor = True
+        self._has_saved_progress = True
         self._timeout_extension.note_progress()
 
     async def acursor(self) -> Any:

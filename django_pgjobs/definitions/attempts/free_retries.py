@@ -63,9 +63,7 @@ def next_free_retry(context: JobContext, cause: str) -> FreeRetry:
     """Return the job's next free retry for this cause. The caller stores its ``counts``."""
     # Despite its name, this entry has the counts of all causes.
     counts = dict(read_meta_entry(context._meta, OUTAGES, {}))
-    journal = context._journal
-    # The job has made progress if this attempt has saved a cursor or finished a step.
-    has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
+    has_advanced = context._has_saved_progress  # noqa: SLF001
     if has_advanced and cause not in _LIMITS:
         # The count of such a cause only slows the retries down, so progress starts all over.
         counts = {}

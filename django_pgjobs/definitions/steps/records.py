@@ -375,6 +375,7 @@ class Records:
         self._size += step.size
         if step.kind == "step" and step.error is None:
             self.finished_steps += 1
+            self.context._has_saved_progress = True  # noqa: SLF001
         if step.result is not None:
             self.context.attempt = 1
             # A timeout that counts from the latest progress starts over.

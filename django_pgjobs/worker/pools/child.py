@@ -267,7 +267,8 @@ class Child:
             self._sent_extra_seconds = extra_seconds
             if (seconds := (time_left + get_settings().timeout_grace).total_seconds()) > 0:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
-                self._jobs.send_bytes(encode(Extended(seconds)))
+                extended = Extended(seconds, job._has_saved_progress)  # noqa: SLF001
+                self._jobs.send_bytes(encode(extended))
 
     def _receive(self) -> Any:
         try:

@@ -108,9 +108,13 @@ class Shielded:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Extended:
-    """Progress has moved the end of the job's grace period to this many seconds from now."""
+    """Progress has moved the end of the job's grace period to this many seconds from now.
+
+    If the process is killed after all, the worker needs to know whether progress was saved.
+    """
 
     seconds: float
+    has_saved_progress: bool = False
 
 
 #: What a process tells its runner during a job.

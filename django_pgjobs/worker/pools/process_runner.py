@@ -332,6 +332,7 @@ class ProcessRunner:
             attempt.context.progress(message.current, message.total, message.message)
             return
         if isinstance(message, Extended):
+            attempt.context._has_saved_progress = message.has_saved_progress  # noqa: SLF001
             # Progress has extended the timeout, so postpone the kill.
             for alarm in self._alarms:
                 self._watch.add(monotonic() + message.seconds + _STACK_DUMP_SECONDS, alarm)

@@ -36,7 +36,7 @@ def wrapped(cause, kind=RuntimeError):
 )
 def test_progress_resets_the_count_of_outages_and_shutdowns(cause, counts):
     meta = json.dumps({"outages": {"shutdown": 2, "interrupted": 2}})
-    context = JobContext(id=1, name="n", _meta=meta, _has_saved_cursor=True)
+    context = JobContext(id=1, name="n", _meta=meta, _has_saved_progress=True)
 
     assert json.loads(next_free_retry(context, cause).counts) == counts
 

@@ -159,6 +159,22 @@ def test_progress_postpones_the_kill(slot, settings):
     assert outcome.result(PATIENCE).outcome == "completed"
 
 
+@pytest.mark.parametrize(("name", "may_retry"), [("extended", False), ("saved", True)])
+def test_a_third_default_timeout_is_final_unless_the_killed_process_had_saved_progress(
+    slot, name, may_retry
+):
+    attempt, outcome = slot.hang(name)
+    attempt.context.attempt = 3
+    attempt.context.max_attempts = 25
+    attempt.context._meta = '{"outages": {"timeout": 2}}'
+    wait_until(lambda: attempt.context._has_saved_progress == may_retry, "the child reports")
+
+    slot.watch.ring(within=timedelta(hours=2))
+
+    ending = outcome.result(PATIENCE)
+    assert (ending.outcome, ending.may_retry) == ("timeout", may_retry)
+
+
 def test_a_job_that_was_cancelled_or_withdrawn_does_not_start(slot):
     cancelled, withdrawn = attempt_of("get_pid"), attempt_of("get_pid")
     mark_cancelled(cancelled.context)

@@ -65,6 +65,7 @@ from ....store.finish import UnsuccessfulEnding
 from ....store.migrations import find_missing_migration
 from ...attempts import Attempt
 from .chunk_failures import isolate_failure
+from .default_timeouts import limit_default_timeouts
 from .reporting import log
 from .step_failures import add_handler_frames
 from .uncounted_attempts import may_repeat, uncounted_after_shutdown, uncounted_if_outage
@@ -129,7 +130,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     ending = _ending_if_not_rebuilt(attempt, error)
     if ending is None:
         ending = isolate_failure(attempt, _ending_for_error(attempt, error), error)
-    return ending
+    return limit_default_timeouts(attempt, ending)
 
 
 def _ending_for_snooze(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
