@@ -130,7 +130,6 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
 
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
-    from .migrations._origin import note_origin  # noqa: PLC0415
     from .migrations._sql import created_names, make_tables  # noqa: PLC0415
 
     for alias in get_shards():
@@ -148,7 +147,6 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):
         raise clash_error(clashes)
-    note_origin(using, plan)
     module, _ = MigrationLoader.migrations_module("django_pgjobs")
     if module is None:
         # The project has turned our migrations off, with MIGRATION_MODULES.

@@ -77,9 +77,6 @@ class PgJobsSettings:
     quotas: bool = False
     #: Maximum size of a job's encoded arguments, and of its result.
     max_payload_bytes: int = 64 * 1024
-    #: Whether results with tuples, sets or integer keys are stored so that releases up to 0.6 read
-    #: them as None, because 0.3 would raise. None does so if ``migrate`` found 0.3 or earlier.
-    legacy_results: bool | None = None
     #: Alias in ``STORAGES`` for arguments above ``MAX_PAYLOAD_BYTES``. None rejects them.
     payload_storage: str | None = None
     #: Maximum size of a job's encoded arguments with ``PAYLOAD_STORAGE`` or ``large_payload``,

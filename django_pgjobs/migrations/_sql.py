@@ -19,7 +19,6 @@ from psycopg import errors
 
 from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
-from ._origin import record_origin
 from ._waiting import Sessions, cancellation_error, describe, find_lock_holders, watch
 
 FOLDER: Final = Path(__file__).parent / "sql"
@@ -225,7 +224,6 @@ class RunScript(migrations.RunSQL):
             super().database_forwards(app_label, schema_editor, from_state, to_state)
         elif router.allow_migrate(connection.alias, app_label) and self.is_needed(connection):
             self.apply(connection)
-            record_origin(connection.alias)
 
     def database_backwards(
         self,

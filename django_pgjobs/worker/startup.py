@@ -108,8 +108,7 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
 
 def _load_and_work(work: Callable[[], object]) -> NoReturn:
     """Run the parent's entry point up to its command, then set up Django and call ``work``."""
-    # The parent may be of an older release, if the package was upgraded in place.
-    entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD_VARIABLE, "[{}, false]"))
+    entry_point, has_importer = json.loads(os.environ[_CHILD_VARIABLE])
     _entry_point.update(entry_point)
     databases = receive_databases()
     environment = dict(os.environ)

@@ -37,7 +37,6 @@ from .options import WorkerOptions, connections_needed
 from .outages import describe
 from .pools.pool import list_needed_pools
 from .role_checks import check_roles
-from .run.outcomes.legacy_results import has_legacy_results
 from .unserved_tasks import find_unserved_tasks, warn_of_unserved_tasks
 from .watchdog import empty_context_arguments, run_in_thread
 
@@ -132,8 +131,6 @@ class StartupChecks:
             needed += 1
         check_connections(settings, needed)
         check_roles(settings, is_worker=True, maintains=self.maintains)
-        # The answer is cached, so that no job has to wait for it.
-        has_legacy_results(settings.database)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
 
 

@@ -222,7 +222,7 @@ def _write(value: Any) -> PayloadFile:
 
 def _new_stem() -> str:
     """Return a new file's name without its extension: route id, server id and random digits."""
-    # Earlier releases read only names of 32 hexadecimal digits.
+    # A valid name has exactly 32 hexadecimal digits.
     installation = next(_installations(), None)
     ids = "" if installation is None else installation.routes[0] + installation.server
     return (ids + token_hex(16))[:32]

@@ -92,7 +92,7 @@ CREATE TABLE pgjobs_environment (
     CONSTRAINT pgjobs_environment_name CHECK (name <> '')
 );
 
--- Every worker reads it, even with the grants of an older release.
+-- Every worker reads it, whatever the grants of its role.
 GRANT SELECT ON pgjobs_environment TO PUBLIC;
 
 -- The database that the jobs run in. In a copy, the row still describes the original.
@@ -110,5 +110,5 @@ CREATE TABLE pgjobs_origin (
     CONSTRAINT pgjobs_origin_id CHECK (id = 1)
 );
 
--- Every worker reads it, even with the grants of an older release.
+-- Every worker reads it, whatever the grants of its role.
 GRANT SELECT ON pgjobs_origin TO PUBLIC;
