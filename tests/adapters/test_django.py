@@ -79,8 +79,7 @@ def test_the_connection_of_an_error_is_found_under_any_name():
     assert find_failed_connection(raised.value) is connection
 
 
-def test_a_commit_hook_is_found_in_any_local_variable(db, declare, monkeypatch, settings):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
+def test_a_commit_hook_is_found_in_any_local_variable(db, declare, monkeypatch):
     method = BaseDatabaseWrapper.run_and_clear_commit_hooks
     names = tuple(f"{name}_2" for name in method.__code__.co_varnames)
     monkeypatch.setattr(method, "__code__", method.__code__.replace(co_varnames=names))

@@ -220,7 +220,6 @@ def test_a_filter_can_still_spell_out_the_stored_form():
 
 
 def test_a_filter_on_an_encrypted_task_is_refused_also_for_a_backlog(encrypted, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "REFUSE_ENCRYPTED_FILTERS": True}
     nudge.enqueue(1, 42)
     jobs = ActiveJob.objects.of_job(nudge.module_path)
 
@@ -231,12 +230,9 @@ def test_a_filter_on_an_encrypted_task_is_refused_also_for_a_backlog(encrypted, 
         ids(jobs.filter(payload__order_id=42))
 
 
-def test_neither_filter_nor_exclude_selects_an_encrypted_task(encrypted, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "REFUSE_ENCRYPTED_FILTERS": False}
+def test_excluding_by_an_encrypted_argument_is_refused_too(encrypted):
     nudge.enqueue(1, 42)
     jobs = ActiveJob.objects.of_job(nudge.module_path)
 
-    with pytest.warns(RuntimeWarning, match="left out"):
-        selected = ids(jobs.exclude(payload__contains={"order_id": 42}))
-
-    assert selected == set()
+    with pytest.raises(OperationError, match="ENCRYPT covers"):
+        ids(jobs.exclude(payload__contains={"order_id": 42}))

@@ -20,7 +20,7 @@ from django_pgjobs.adapters.compat import (
     task_backends,
     task_enqueued,
 )
-from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.backend.results import running_result
 from django_pgjobs.backend.tasks import copy_task

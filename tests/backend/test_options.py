@@ -61,7 +61,6 @@ def test_a_duplicate_returns_the_existing_result_and_sends_no_signal(settings, s
 
 
 def test_a_restarted_task_gets_the_result_of_the_cancelled_one(settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
     set_options(settings, {export: {"unique_by": "user_id"}})
     old = export.enqueue(7)
     with running():
@@ -119,7 +118,6 @@ def test_a_role_that_cannot_read_arguments_enqueues_a_duplicate(settings):
 
 
 def test_a_unique_task_enqueues_its_next_run(settings):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
     set_options(settings, {poll: {"unique_by": "feed_id"}})
     first = poll.enqueue(7)
 
@@ -130,7 +128,6 @@ def test_a_unique_task_enqueues_its_next_run(settings):
 
 
 def test_sql_gives_a_task_no_key(settings):
-    settings.PGJOBS = {"SQL_DECLARED_OPTIONS": True}
     set_options(settings, {export: {"unique_by": "user_id"}})
     store_declarations(connection, list_declarations([export.get_backend().define(export)]))
 

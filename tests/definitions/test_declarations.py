@@ -11,11 +11,7 @@ from django_pgjobs.definitions.declarations import apply_declared_single_attempt
 
 @pytest.fixture
 def definition(declare, settings):
-    settings.PGJOBS = {
-        "SQL_DECLARED_OPTIONS": True,
-        "DEFAULT_QUEUE": "usual",
-        "DEFAULT_MAX_ATTEMPTS": 1,
-    }
+    settings.PGJOBS = {"DEFAULT_QUEUE": "usual", "DEFAULT_MAX_ATTEMPTS": 1}
 
     @declare(group_by="account", unique_by=[], unique_for="2 days")
     def pay(account=7): ...

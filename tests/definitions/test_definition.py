@@ -363,17 +363,6 @@ def test_a_schema_with_more_fields_than_the_handler_takes_is_rejected():
         define(take_number, schema=Order).bind((7,), {})
 
 
-@pytest.mark.parametrize("max_attempts", [1, 2])
-def test_only_a_foreign_task_with_one_attempt_runs_at_most_once(max_attempts):
-    class Task(JobDefinition):
-        is_foreign = True
-
-    task = Task(name="x", function=handler, max_attempts=max_attempts)
-
-    assert task.runs_at_most_once is (max_attempts == 1)
-    assert not define(max_attempts=max_attempts).runs_at_most_once
-
-
 @pytest.mark.parametrize(
     "options",
     [
@@ -453,9 +442,7 @@ def test_upcast_gets_only_older_versions(version, left):
     assert definition.upcasted({"left": "stored"}, version) == {"left": left}
 
 
-def test_upcast_turns_no_plain_value_into_an_object(settings):
-    settings.PGJOBS = {"EXACT_TYPES": False}
-
+def test_upcast_turns_no_plain_value_into_an_object():
     def draw(start: Point, end: Point, width: int): ...
 
     definition = define(draw, payload_version=2, upcast=lambda old, version: old | {"width": 1})
@@ -490,9 +477,9 @@ def test_the_bounds_of_a_chunk_are_accepted(size):
     [(None, timedelta(hours=1)), (False, None), (5, timedelta(seconds=5))],
 )
 def test_a_job_can_override_the_default_timeout_or_opt_out(settings, timeout, effective):
-    settings.PGJOBS = {"DEFAULT_TIMEOUT": "1 hour", "PROGRESS_EXTENDS_TIMEOUT": False}
+    settings.PGJOBS = {"DEFAULT_TIMEOUT": "1 hour"}
 
     definition = define(timeout=timeout)
 
     assert definition.effective_timeout == effective
-    assert not definition.progress_extends_timeout
+    assert definition.progress_extends_timeout is (timeout is None)

@@ -10,12 +10,9 @@ from django_pgjobs.definitions.pools import count_spare_threads, count_threads
 from tests.app.jobs import noop
 
 
-@pytest.mark.parametrize(
-    ("is_fair", "pools", "spare"),
-    [(True, [], 3), (True, [99, 11], 1), (True, [99, 10], 0), (False, [], 0)],
-)
-def test_spare_threads_need_fair_names_and_room_in_every_connection_pool(is_fair, pools, spare):
-    settings = PgJobsSettings.from_mapping({"FAIR_NAMES": is_fair})
+@pytest.mark.parametrize(("pools", "spare"), [([], 3), ([99, 11], 1), ([99, 10], 0)])
+def test_spare_threads_need_room_in_every_connection_pool(pools, spare):
+    settings = PgJobsSettings.from_mapping({})
 
     assert count_spare_threads(settings, pools, is_default=True) == spare
 

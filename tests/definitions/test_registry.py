@@ -195,9 +195,9 @@ def test_a_failure_hook_has_its_own_options_under_every_name(empty, options, exp
 def test_a_reloaded_job_may_change_its_limit_and_its_breaker(empty):
     for number in (1, 2):
         breaker = Breaker("smtp", probes=number)
-        empty.add(JobDefinition(name="mail", function=send, at_a_time=number, breaker=breaker))
+        empty.add(JobDefinition(name="mail", function=send, concurrency=number, breaker=breaker))
 
-    assert (empty.limits()[0].at_a_time, empty.breakers()[0].probes) == (2, 2)
+    assert (empty.limits()[0].concurrency, empty.breakers()[0].probes) == (2, 2)
 
 
 def test_every_addition_and_removal_changes_the_version(empty):

@@ -130,10 +130,9 @@ def test_workers_that_are_unresponsive_for_two_leases_are_removed(connection):
 
 
 def test_more_than_one_batch_of_a_replaced_workflows_children_is_cancelled(
-    connection, declare, settings, monkeypatch
+    connection, declare, monkeypatch
 ):
     monkeypatch.setattr("django_pgjobs.maintenance.children._CHECKS_AT_ONCE", 1)
-    settings.PGJOBS = {"FULL_REPLACE": True}
 
     @declare(unique_by=[])
     def workflow(context: JobContext) -> None:
@@ -239,8 +238,7 @@ def test_a_worker_is_woken_for_each_job_unless_listen_is_off(connection, listen,
     assert sorted(notified()) == ["channel_a1", "channel_a2", "channel_b"]
 
 
-def test_expired_jobs_and_retries_are_announced_together(db, on_signal, settings):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
+def test_expired_jobs_and_retries_are_announced_together(db, on_signal):
     heard = []
     on_signal(signals.jobs_cancelled, lambda job_ids, reason, **_: heard.append((job_ids, reason)))
     on_signal(signals.jobs_cancelled, lambda **_: 1 / 0)

@@ -61,7 +61,7 @@ def person_with_a_job():
 @pytest.mark.parametrize(
     ("make", "names"),
     [
-        (declare, ["priority", "max_attempts", "at_a_time", "payload_version"]),
+        (declare, ["priority", "max_attempts", "concurrency", "payload_version"]),
         (lambda **options: Limit("api", **options), ["concurrency", "per_second", "cost"]),
         (lambda **options: Breaker("api", **options), ["minimum", "probes"]),
         (RetryBudget, ["ratio", "minimum"]),

@@ -34,11 +34,6 @@ PLAIN = {"queue_name": "default", "priority": 0, "max_attempts": 3, "payload_ver
 VERSION = {"payload_version": 2, "upcast": lambda arguments, version: arguments}
 
 
-@pytest.fixture
-def opted_in(settings):
-    settings.PGJOBS = getattr(settings, "PGJOBS", {}) | {"SQL_DECLARED_OPTIONS": True}
-
-
 def declare_pay(**changes):
     options = {"max_attempts": 1, "unique_by": ["order", "currency"], "group_by": "order"}
 
@@ -124,7 +119,7 @@ ARRIVALS = {
 
 
 @pytest.mark.parametrize("way", ARRIVALS)
-def test_a_job_gets_its_declared_options(opted_in, way):
+def test_a_job_gets_its_declared_options(way):
     arrive, differences = ARRIVALS[way]
     declare_pay()
     migrate()
@@ -134,30 +129,7 @@ def test_a_job_gets_its_declared_options(opted_in, way):
     assert stored() == DECLARED | differences
 
 
-@pytest.mark.parametrize("way", ARRIVALS)
-def test_a_job_runs_once_without_the_setting(way, settings):
-    settings.PGJOBS = {"SQL_DECLARED_OPTIONS": False}
-    declare_pay()
-    migrate()
-
-    ARRIVALS[way][0]()
-
-    assert stored()["max_attempts"] == 1
-
-
-@pytest.mark.parametrize(("declared", "expected"), [(1, 1), (25, 3)])
-def test_turning_the_setting_off_restores_the_defaults(opted_in, settings, declared, expected):
-    declare_pay(max_attempts=declared)
-    migrate()
-    settings.PGJOBS = settings.PGJOBS | {"SQL_DECLARED_OPTIONS": False}
-    migrate()
-
-    by_sql()
-
-    assert stored() == PLAIN | {"max_attempts": expected}
-
-
-def test_explicit_arguments_win(opted_in):
+def test_explicit_arguments_win():
     declare_pay()
     migrate()
 
@@ -169,21 +141,21 @@ def test_explicit_arguments_win(opted_in):
 @pytest.mark.parametrize(
     "options", [{}, {"unique_by": ()}, {"unique_by": "currency"}, {"unique_for": 60}]
 )
-def test_sql_finds_the_duplicate_from_python_once_a_worker_has_started(opted_in, options):
+def test_sql_finds_the_duplicate_from_python_once_a_worker_has_started(options):
     pay = declare_pay(**options)
     run_jobs()
 
     assert pay.enqueue(7).id == by_sql()
 
 
-def test_a_debounced_job_does_not_swallow_newer_arguments(opted_in):
+def test_a_debounced_job_does_not_swallow_newer_arguments():
     declare_pay(debounce=60)
     migrate()
 
     assert by_sql() != by_sql()
 
 
-def test_a_former_name_has_the_declaration_too(opted_in):
+def test_a_former_name_has_the_declaration_too():
     declare_pay(former_names=["charge"])
     migrate()
 
@@ -218,7 +190,7 @@ def test_a_moved_retry_is_not_repeated_after_an_interruption():
 
 
 @pytest.mark.parametrize("may_read", [True, False])
-def test_a_role_needs_no_new_grant(opted_in, may_read):
+def test_a_role_needs_no_new_grant(may_read):
     declare_pay(group_by=())
     migrate()
     role = f"{connection.settings_dict['NAME']}_trigger"
@@ -262,7 +234,7 @@ def test_a_role_with_column_grants_enqueues_and_takes_an_expired_key():
 
 @pytest.mark.parametrize("has_code", [True, False])
 @pytest.mark.parametrize("given", [{}, {"max_attempts": 5}])
-def test_a_stored_schedule_follows_a_later_declaration(opted_in, has_code, given):
+def test_a_stored_schedule_follows_a_later_declaration(has_code, given):
     job(name="pay", queue="old", max_attempts=5, **VERSION)(succeed)
     row = operations.put_schedule("pay", name="pay", every=60, arguments={"order": 7}, **given)
     del registry._definitions["pay"]
@@ -282,7 +254,7 @@ def by_python():
 
 @pytest.mark.parametrize("unique_by", ["order", None])
 @pytest.mark.parametrize(("first", "then"), [(by_sql, by_python), (by_python, by_sql)])
-def test_sql_keeps_the_period_of_unique_for(opted_in, unique_by, first, then):
+def test_sql_keeps_the_period_of_unique_for(unique_by, first, then):
     job(name="pay", unique_by=unique_by, unique_for="1h")(succeed)
     migrate()
     operations.cancel([first()])
@@ -297,7 +269,7 @@ def test_sql_keeps_the_period_of_unique_for(opted_in, unique_by, first, then):
     assert then() != holder
 
 
-def test_migrate_updates_every_option_of_a_stored_declaration(opted_in):
+def test_migrate_updates_every_option_of_a_stored_declaration():
     old = job(name="pay", unique_for="1 day", unique_by="order")(succeed)
     migrate()
     registry.remove(old.definition)
@@ -310,7 +282,7 @@ def test_migrate_updates_every_option_of_a_stored_declaration(opted_in):
     assert select("job_id", "job_keys") == []
 
 
-def test_a_schedule_without_the_code_gets_the_key_of_a_singleton(opted_in):
+def test_a_schedule_without_the_code_gets_the_key_of_a_singleton():
     declare_pay(unique_by=[])
     migrate()
 

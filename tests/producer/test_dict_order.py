@@ -7,11 +7,11 @@ from datetime import date, timedelta
 import pytest
 
 from django_pgjobs import enqueue_many, schedule
-from django_pgjobs.administration.cloning import clone
 from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.operations import cancel, redrive
+from django_pgjobs.administration.operations.cloning import clone
+from django_pgjobs.administration.operations.schedules import run_schedule
 from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.administration.schedules import run_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule

@@ -305,16 +305,7 @@ def test_a_job_is_pickled_by_name():
     assert pickle.loads(pickle.dumps(jobs.add)) is jobs.add  # noqa: S301 - our own
 
 
-def test_concurrency_and_its_alias_may_both_be_given_if_they_agree(declare):
-    @declare(concurrency=2, at_a_time=2)
-    def export(): ...
-
-    assert [limit.concurrency for limit in export.definition.limits] == [2]
-
-
-def test_a_callback_keeps_its_inherited_tenant_if_the_members_have_none(db, declare, settings):
-    settings.PGJOBS = {"INHERIT_TENANT": True}
-
+def test_a_callback_keeps_its_inherited_tenant_if_the_members_have_none(db, declare):
     @declare
     def start():
         enqueue_batch(
@@ -327,9 +318,7 @@ def test_a_callback_keeps_its_inherited_tenant_if_the_members_have_none(db, decl
     assert ActiveJob.objects.get(job_name=jobs.echo.name).tenant_id == 7
 
 
-def test_the_callback_of_an_empty_batch_gets_its_tenant_like_any_job(db, declare, settings):
-    settings.PGJOBS = {"INHERIT_TENANT": True}
-
+def test_the_callback_of_an_empty_batch_gets_its_tenant_like_any_job(db, declare):
     @declare(tenant_by="org_id")
     def report(org_id: int): ...
 

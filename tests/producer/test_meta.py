@@ -12,14 +12,13 @@ from django.contrib.auth.models import Group
 from django.utils import translation
 
 from django_pgjobs import JobContext, enqueue_many, get_job, job
-from django_pgjobs.administration.cloning import clone
+from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.options import MAX_TAGS
-from django_pgjobs.producer.tenants import default_tenant
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from tests.app import tasks
 from tests.app.jobs import echo, noop
@@ -202,8 +201,7 @@ class TestCurrentTenant:
         assert [error.id for error in check_settings()] == ["pgjobs.E004"]
 
 
-def test_of_unique_jobs_only_the_next_run_inherits_tags(declare, settings):
-    settings.PGJOBS = {"INHERIT_TAGS": True}
+def test_of_unique_jobs_only_the_next_run_inherits_tags(declare):
     children = []
 
     @declare(unique_by=["shop", "page"])
@@ -222,8 +220,7 @@ def test_of_unique_jobs_only_the_next_run_inherits_tags(declare, settings):
     assert [row.meta.get("tags") for row in rows] == [["import"], None, None]
 
 
-def test_inherited_tags_never_exceed_the_limit(declare, settings):
-    settings.PGJOBS = {"INHERIT_TAGS": True}
+def test_inherited_tags_never_exceed_the_limit(declare):
     own = [str(number) for number in range(MAX_TAGS)]
 
     @declare
@@ -236,9 +233,7 @@ def test_inherited_tags_never_exceed_the_limit(declare, settings):
     assert ActiveJob.objects.get().meta["tags"] == own
 
 
-def test_a_child_with_an_idempotency_key_keeps_all_inherited_tags_apart(declare, settings):
-    settings.PGJOBS = {"INHERIT_TAGS": True}
-
+def test_a_child_with_an_idempotency_key_keeps_all_inherited_tags_apart(declare):
     @declare
     def parent():
         return noop.using(idempotency_key="k").prepare().row.meta
@@ -265,18 +260,6 @@ def test_a_child_is_linked_to_the_nearest_workflows_and_both_ends_of_its_ancestr
         "ancestors": [*ids[:20], *ids[21:], own],
         "overruled": ["t"],
     }
-
-
-def test_a_celery_task_inherits_the_tenant_without_the_setting(declare, settings):
-    settings.PGJOBS = {"INHERIT_TENANT": False}
-
-    @declare
-    def parent():
-        return [default_tenant(), default_tenant(always_inherits=True)]
-
-    parent.using(tenant=7).enqueue()
-
-    assert [run.result for run in run_jobs()] == [[0, 7]]
 
 
 def test_find_uses_the_current_tenant_unless_one_is_given(settings):

@@ -71,25 +71,20 @@ def test_the_table_has_every_option():
 
 
 @pytest.mark.parametrize(
-    ("way", "declared", "common", "full_replace"),
+    ("way", "declared", "common"),
     [
-        ("new", {}, {}, True),
-        ("existing", {}, {"replace": True}, True),
-        ("existing", {}, {"replace": True}, False),
-        ("existing", {"debounce": "5s"}, {}, True),
-        ("merged", {}, {"replace": True}, True),
-        ("member", {}, {}, True),
-        ("callback", {}, {}, True),
-        ("callback", {"debounce": "5s"}, {}, True),
+        ("new", {}, {}),
+        ("existing", {}, {"replace": True}),
+        ("existing", {"debounce": "5s"}, {}),
+        ("merged", {}, {"replace": True}),
+        ("member", {}, {}),
+        ("callback", {}, {}),
+        ("callback", {"debounce": "5s"}, {}),
     ],
     ids=str,
 )
 @pytest.mark.parametrize("size", [1, pytest.param(2, marks=pytest.mark.exhaustive)])
-def test_no_option_is_dropped_in_silence(
-    declare, settings, caplog, *, way, declared, common, full_replace, size
-):
-    settings.PGJOBS = {"FULL_REPLACE": full_replace}
-
+def test_no_option_is_dropped_in_silence(declare, caplog, *, way, declared, common, size):
     @declare(unique_by=[], **declared)
     def work(is_new: bool) -> None: ...
 
@@ -164,10 +159,7 @@ def test_a_duplicate_with_another_option_is_reported_once(declare, caplog, name,
     ],
     ids=str,
 )
-def test_a_replace_reports_only_the_values_that_the_job_lacks(
-    settings, caplog, old, new, reported
-):
-    settings.PGJOBS = {"FULL_REPLACE": False}
+def test_a_replace_reports_only_the_values_that_the_job_lacks(caplog, old, new, reported):
     noop.using(idempotency_key="key", **old).enqueue()
 
     noop.using(idempotency_key="key", replace=True, **new).enqueue()

@@ -18,8 +18,8 @@ from django.db import connections, transaction
 from django.urls import reverse
 
 from django_pgjobs import Breaker, ChunkedJob, Limit, enqueue_batch, enqueue_many
-from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.operations import purge, redrive
+from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.administration.privacy import sweeping
 from django_pgjobs.administration.privacy.reencryption import Reencryption, reencrypt
 from django_pgjobs.checks import check_settings
@@ -537,8 +537,7 @@ def test_the_cost_of_a_limit_stays_in_the_row(declare):
     assert ActiveJob.objects.get().payload["pages"] == "1" * 600
 
 
-def test_a_storage_error_fails_a_batch_whose_callback_inherits_a_tenant(storage, settings):
-    change(settings, INHERIT_TENANT=True)
+def test_a_storage_error_fails_a_batch_whose_callback_inherits_a_tenant(storage):
     callback = echo.prepare(LARGE)
     storage.is_down = True
 

@@ -23,11 +23,6 @@ from tests.store.rows import OTHER
 pytestmark = pytest.mark.usefixtures("tables")
 
 
-@pytest.fixture(autouse=True)
-def full_replace(settings):
-    settings.PGJOBS = {"FULL_REPLACE": True}
-
-
 @contextmanager
 def statements(after_each=lambda names: None):
     """Collect the names of the statements that the block sends."""

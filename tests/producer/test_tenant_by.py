@@ -72,7 +72,7 @@ def by_text(org_id: str):
 
 @pytest.fixture
 def sync(declare, settings):
-    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current", "INHERIT_TENANT": True}
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
     return declare(name="sync", tenant_by="org_id")(by_uuid)
 
 

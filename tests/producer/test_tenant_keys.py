@@ -95,9 +95,7 @@ def test_a_key_takes_no_statement_and_a_small_integer_no_space():
 
 
 @pytest.mark.parametrize("key", [ORG, SNOWFLAKE])
-def test_children_hooks_and_callbacks_have_the_key(declare, whose, settings, key):
-    settings.PGJOBS = {"INHERIT_TENANT": True}
-
+def test_children_hooks_and_callbacks_have_the_key(declare, whose, key):
     @declare(name="parent", on_failure=whose)
     def parent(context: JobContext):
         whose.enqueue()

@@ -15,7 +15,7 @@ from random import Random
 import pytest
 
 from django_pgjobs.administration import operations
-from django_pgjobs.administration.rescheduling import reschedule
+from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.gates.breakers import Breaker

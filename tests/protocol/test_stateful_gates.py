@@ -245,7 +245,7 @@ class Gates:
 def explore(connection, declare):
     """Return a function that runs the sequences of n seeds, and returns the events hit."""
 
-    @declare(limits=[Limit("seats", at_a_time=SEATS, cost="cost")], max_attempts=STEPS)
+    @declare(limits=[Limit("seats", concurrency=SEATS, cost="cost")], max_attempts=STEPS)
     def work(cost: int) -> None: ...
 
     def explore(seeds: int) -> Counter[str]:

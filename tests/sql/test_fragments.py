@@ -85,8 +85,8 @@ def test_an_unknown_statement_gets_a_suggestion(db):
         call_command("pgjobs_explain", sql="claim_job")
 
 
-@pytest.mark.parametrize("name", ["list_fronts", "claim/list_fronts.sql", "list_next_jobs"])
-def test_a_renamed_statement_is_printed_by_either_name(db, name):
+@pytest.mark.parametrize("name", ["list_next_jobs", "claim/list_next_jobs.sql"])
+def test_a_statement_is_printed_by_its_name_or_its_path(db, name):
     call_command("pgjobs_explain", sql=name, stdout=(out := StringIO()))
 
     assert "after_tenants" in out.getvalue()

@@ -64,14 +64,14 @@ class TestAtMostOnce:
 
         return enqueue
 
-    def test_an_interrupted_step_makes_the_job_dead_without_running_except(self, transfer, strict):
+    def test_an_interrupted_step_makes_the_job_dead_without_running_except(self, transfer):
         job = transfer(JobTimeout())
 
         assert (job.status, self.effects) == ("dead", ["sent"])
         assert "'send'" in last_error(job)
         assert job.steps()["send"].status == "unfinished"
 
-    def test_a_redrive_runs_it_again(self, transfer, strict):
+    def test_a_redrive_runs_it_again(self, transfer):
         job = transfer(JobTimeout())
 
         operations.redrive(job.id)
@@ -79,13 +79,13 @@ class TestAtMostOnce:
 
         assert (get_job(job.id).status, self.effects) == ("completed", ["sent", "sent"])
 
-    def test_a_retry_of_the_job_does_not(self, transfer, strict):
+    def test_a_retry_of_the_job_does_not(self, transfer):
         job = transfer(ValueError(), then=Retry())
 
         assert (job.status, self.effects) == ("dead", ["sent"])
 
     @pytest.mark.parametrize("errors", [(Snooze(1), None), (ValueError(), Snooze(1))])
-    def test_a_snooze_clears_the_start(self, transfer, strict, errors):
+    def test_a_snooze_clears_the_start(self, transfer, errors):
         job = transfer(errors[0], then=errors[1])
 
         assert (job.status, self.effects) == ("completed", ["sent", "sent"])
@@ -93,17 +93,12 @@ class TestAtMostOnce:
     @pytest.mark.parametrize(
         "options", [{"atomic": True}, {"max_attempts": 2}, {"max_attempts": None}]
     )
-    def test_other_steps_repeat(self, transfer, strict, options):
+    def test_other_steps_repeat(self, transfer, options):
         job = transfer(JobTimeout(), **options)
 
         assert (job.status, self.effects) == ("completed", ["sent", "sent"])
 
-    def test_without_strict_steps_it_repeats(self, transfer, lenient):
-        job = transfer(JobTimeout())
-
-        assert (job.status, self.effects) == ("completed", ["sent", "sent"])
-
-    def test_a_deploy_before_or_during_the_step_is_harmless(self, declare, strict):
+    def test_a_deploy_before_or_during_the_step_is_harmless(self, declare):
         def send(context, name):
             sent.append(name)
             begin_deploy(context)
@@ -118,7 +113,7 @@ class TestAtMostOnce:
 
         assert (job.status, sent) == ("completed", ["a", "b"])
 
-    def test_its_own_failure_reaches_the_handler_in_every_replay(self, declare, strict):
+    def test_its_own_failure_reaches_the_handler_in_every_replay(self, declare):
         @declare
         def pay(context: JobContext):
             try:
@@ -174,7 +169,7 @@ class TestStoppingEarly:
         return get_job(job.id).steps()["copy"]
 
     @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
-    def test_the_result_stays_until_a_redrive_runs_the_step_again(self, upload, strict, kind):
+    def test_the_result_stays_until_a_redrive_runs_the_step_again(self, upload, kind):
         job = upload(kind)
         step = job.steps()["copy"]
         assert (step.status, step.result, step.stopped_early) == ("finished", ["a"], True)
@@ -186,49 +181,15 @@ class TestStoppingEarly:
 
     @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
     @pytest.mark.parametrize("encrypts", [False, True])
-    def test_without_strict_steps_one_that_returns_none_runs_again(
-        self, upload, settings, kind, encrypts
-    ):
+    def test_one_that_returns_none_runs_again(self, upload, settings, kind, encrypts):
         keys = [new_key()]
-        settings.PGJOBS = {"STRICT_STEPS": False, "ENCRYPT": encrypts, "ENCRYPTION_KEYS": keys}
+        settings.PGJOBS = {"ENCRYPT": encrypts, "ENCRYPTION_KEYS": keys}
 
         self.redrive(upload(kind, returns=False))
 
         assert self.deleted == ["abc"]
 
-    @pytest.mark.parametrize("atomic", [False, True])
-    @pytest.mark.parametrize("stops_at", [0, 2])
-    def test_without_strict_steps_one_that_returns_a_cursor_runs_once(
-        self, declare, lenient, atomic, stops_at
-    ):
-        credited = []
-
-        def credit_from(context, first):
-            for account in range(first, 4):
-                if account == stops_at and context.claims == 1:
-                    get_job(context.id).cancel()
-                if context.is_cancelled:
-                    return account
-                credited.append(account)
-            return None
-
-        @declare
-        def pay_bonus(context: JobContext):
-            cursor = context.step("first", partial(credit_from, context, 0), atomic=atomic)
-            context.step("rest", partial(credit_from, context, cursor), atomic=atomic)
-
-        job = pay_bonus.enqueue()
-        run_jobs()
-        operations.redrive(job.id)
-        run_jobs()
-
-        assert credited == [0, 1, 2, 3]
-        assert get_job(job.id).steps()["first"].result == stops_at
-
-    @pytest.mark.parametrize("is_strict", [False, True])
-    def test_a_step_that_raises_instead_runs_again_too(self, upload, settings, is_strict):
-        settings.PGJOBS = {"STRICT_STEPS": is_strict}
-
+    def test_a_step_that_raises_instead_runs_again_too(self, upload):
         def should_stop(context):
             if context.is_cancelled:
                 raise Cancel
@@ -237,7 +198,7 @@ class TestStoppingEarly:
 
         assert self.deleted == ["abc"]
 
-    def test_a_thread_of_the_step_may_ask(self, upload, strict):
+    def test_a_thread_of_the_step_may_ask(self, upload):
         def should_stop(context):
             context._relay()
             context._relay = lambda: None

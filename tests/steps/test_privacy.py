@@ -9,7 +9,6 @@ from django.db import connection as django_connection
 
 from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.steps.values import StepCipher
 from django_pgjobs.exceptions import StepError, UndecodablePayload
@@ -41,8 +40,8 @@ def test_values_are_encrypted_and_keys_can_be_rotated(flow, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new]}
     assert reencrypt().unreadable == 1
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new, old]}
-    # The step, the message, and the output if it is encrypted.
-    assert (reencrypt().changed, reencrypt().changed) == (2 + get_settings().encrypt_results, 0)
+    # The step, the message and the output.
+    assert (reencrypt().changed, reencrypt().changed) == (3, 0)
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new]}
 
     assert [run.result for run in run_jobs()] == [[len(SECRET), 0]]

@@ -25,10 +25,10 @@ def run_worker(processes, tmp_path):
     effects = tmp_path / "effects"
     processes.environment |= {"PYTHONPATH": str(tmp_path), "EFFECTS": str(effects)}
 
-    def run(commit=None, *, is_strict=True):
+    def run(commit=None):
         settings = {"JOB_MODULES": ["portable_flows"]}
         if commit is None:
-            processes.code, settings["STRICT_STEPS"] = ROOT, is_strict
+            processes.code = ROOT
         else:
             (release,) = [release for release in RELEASES if release.commit.startswith(commit)]
             processes.code = extract(release, tmp_path / commit)
@@ -39,7 +39,7 @@ def run_worker(processes, tmp_path):
     return run
 
 
-@pytest.mark.parametrize(("first", "second"), [("1701a7b7", None), (None, "1701a7b7")])
+@pytest.mark.parametrize(("first", "second"), [("c3ad8fac", None), (None, "c3ad8fac")])
 def test_another_release_finishes_suspended_workflows(processes, run_worker, first, second):
     handlers = (flows.retried, flows.polling, flows.saga, flows.drip, flows.deployed)
     ids = [insert_job(processes.connection, handler) for handler in handlers]
@@ -52,14 +52,11 @@ def test_another_release_finishes_suspended_workflows(processes, run_worker, fir
     assert list(map(processes.status_of, ids)) == ["completed"] * len(ids)
 
 
-@pytest.mark.parametrize(
-    ("is_strict", "status", "transfers"), [(True, "dead", 1), (False, "completed", 2)]
-)
-def test_a_step_with_one_attempt_after_a_kill(processes, run_worker, is_strict, status, transfers):
+def test_a_step_with_one_attempt_is_not_repeated_after_a_kill(processes, run_worker):
     job_id = insert_job(processes.connection, flows.killed)
-    run_worker(is_strict=is_strict)
+    run_worker()
     processes.connection.execute("UPDATE jobs_active SET lease_expires = now()")
     calls.reap(processes.connection, backoff_base=timedelta(0), backoff_cap=timedelta(0))
 
-    assert run_worker(is_strict=is_strict) == ["transfer"] * transfers
-    assert processes.status_of(job_id) == status
+    assert run_worker() == ["transfer"]
+    assert processes.status_of(job_id) == "dead"

@@ -167,11 +167,7 @@ def test_every_attempt_gets_the_same_result(declare):
     assert list(map(repr, seen)) == [repr(value)] * 4
 
 
-@pytest.mark.parametrize(("full_replace", "per_step"), [(False, 1), (True, 2)])
-def test_a_step_takes_one_statement_and_one_for_full_replace(
-    declare, settings, full_replace, per_step
-):
-    settings.PGJOBS = {"FULL_REPLACE": full_replace}
+def test_a_step_takes_two_statements(declare):
     statements = []
 
     def note(execute, sql, *args):
@@ -187,7 +183,7 @@ def test_a_step_takes_one_statement_and_one_for_full_replace(
     handler.enqueue()
     run_jobs()
 
-    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 2 * per_step
+    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 4
 
 
 @pytest.mark.parametrize("step", ["open", "decision", "pay"])

@@ -79,12 +79,7 @@ class Billing:
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_the_step_that_a_replay_misses_is_marked(declare, lenient, fault):
-    assert Billing(declare, fault).run() == ("completed", [1, 3], ["charge 2"])
-
-
-@pytest.mark.parametrize("fault", FAULTS)
-def test_with_strict_steps_the_job_is_dead(declare, strict, fault):
+def test_a_step_that_a_replay_misses_makes_the_job_dead(declare, fault):
     billing = Billing(declare, fault)
 
     assert billing.run() == ("dead", [1, 3], ["charge 2"])
@@ -93,7 +88,7 @@ def test_with_strict_steps_the_job_is_dead(declare, strict, fault):
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_loop_over_rows_that_a_step_has_read_is_complete(declare, strict, fault):
+def test_a_loop_over_rows_that_a_step_has_read_is_complete(declare, fault):
     billing = Billing(declare, fault)
     billing.reads_in_step = True
 
@@ -101,7 +96,7 @@ def test_a_loop_over_rows_that_a_step_has_read_is_complete(declare, strict, faul
 
 
 @pytest.mark.parametrize("fault", ["error", "deploy"])
-def test_a_redrive_with_corrected_code_finishes_the_step(declare, strict, fault):
+def test_a_redrive_with_corrected_code_finishes_the_step(declare, fault):
     billing = Billing(declare, fault)
     billing.run()
 
@@ -113,7 +108,7 @@ def test_a_redrive_with_corrected_code_finishes_the_step(declare, strict, fault)
 
 
 @pytest.mark.parametrize("step", ["invoice 1", "charge 2"])
-def test_a_redrive_from_a_step_still_expects_the_unreached_one(declare, strict, step):
+def test_a_redrive_from_a_step_still_expects_the_unreached_one(declare, step):
     billing = Billing(declare, "error")
     billing.run()
 
@@ -123,7 +118,7 @@ def test_a_redrive_from_a_step_still_expects_the_unreached_one(declare, strict, 
 
 
 @pytest.mark.parametrize("is_guarded", [True, False])
-def test_a_redrive_expects_its_first_step_but_not_an_undo(declare, strict, is_guarded):
+def test_a_redrive_expects_its_first_step_but_not_an_undo(declare, is_guarded):
     calls = []
     fly = fail_once()
 
@@ -180,24 +175,24 @@ def checkout(request, declare):
     return enqueue
 
 
-def test_a_return_before_the_first_step_is_marked(checkout, lenient):
+def test_a_return_before_the_first_step_makes_the_job_dead(checkout):
     job = checkout()
     run_to_end()
 
-    assert (job.status, unreached()) == ("completed", ["charge"])
+    assert (job.status, unreached()) == ("dead", ["charge"])
 
 
 @pytest.mark.parametrize(
     ("names", "status"), [((), "completed"), (("charge",), "completed"), (("other",), "dead")]
 )
-def test_a_handler_can_end_early_on_purpose(checkout, strict, names, status):
+def test_a_handler_can_end_early_on_purpose(checkout, names, status):
     job = checkout(lambda context: context.skip_unfinished_steps(*names))
     run_to_end()
 
     assert (job.status, bool(unreached())) == (status, status == "dead")
 
 
-def test_a_redrive_that_ends_early_on_purpose_clears_the_mark(checkout, strict):
+def test_a_redrive_that_ends_early_on_purpose_clears_the_mark(checkout):
     is_corrected = []
     job = checkout(lambda context: context.skip_unfinished_steps() if is_corrected else None)
     run_to_end()
@@ -212,7 +207,7 @@ def test_a_redrive_that_ends_early_on_purpose_clears_the_mark(checkout, strict):
 
 class TestHook:
     @pytest.fixture
-    def onboard(self, declare, strict):
+    def onboard(self, declare):
         """Return a function that runs a workflow, which a deploy replaces after its first step."""
         self.effects = []
 
@@ -272,13 +267,12 @@ def swallow_errors(get_result):
     return middleware
 
 
-def test_middleware_cannot_complete_the_job(declare, strict, settings):
+def test_middleware_cannot_complete_the_job(declare, settings):
     settings.PGJOBS = {**settings.PGJOBS, "MIDDLEWARE": [f"{__name__}.swallow_errors"]}
 
     assert Billing(declare, "error").run()[0] == "dead"
 
 
-@pytest.mark.usefixtures("strict")
 class TestCorrectPrograms:
     def test_a_return_instead_of_a_wait_and_of_a_finished_step(self, declare):
         @declare
@@ -391,11 +385,10 @@ def without_database(get_result):
     return middleware
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
 @pytest.mark.parametrize("error", [ConnectionError, Snooze(1)])
-def test_a_retry_without_steps_needs_no_database_to_succeed(declare, settings, is_strict, error):
+def test_a_retry_without_steps_needs_no_database_to_succeed(declare, settings, error):
     middleware = [f"{__name__}.without_database"]
-    settings.PGJOBS = {**settings.PGJOBS, "STRICT_STEPS": is_strict, "MIDDLEWARE": middleware}
+    settings.PGJOBS = {**settings.PGJOBS, "MIDDLEWARE": middleware}
     connect, uploads = fail_once(error), []
 
     @declare
@@ -409,7 +402,7 @@ def test_a_retry_without_steps_needs_no_database_to_succeed(declare, settings, i
     assert (job.status, uploads) == ("completed", [2])
 
 
-def test_an_ordinary_step_costs_one_statement(declare, strict):
+def test_an_ordinary_step_costs_one_statement(declare):
     @declare
     def flow(context: JobContext):
         context.step("a", int)

@@ -15,11 +15,6 @@ from tests.store.rows import FUTURE, HOUR, PAST, ids, select
 pytestmark = pytest.mark.django_db
 
 
-@pytest.fixture(autouse=True)
-def _retries_expire(settings):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
-
-
 def overdue_job(*outcomes, **fields):
     job = pending_job(started_at=PAST, expires_at=PAST, claims=len(outcomes), **fields)
     for number, outcome in enumerate(outcomes, 1):
@@ -74,17 +69,14 @@ def test_a_requeue_or_snooze_is_a_retry_only_after_an_error():
     assert sorted(expiry.expire_retries(connection, limit=10)) == ids(retries)
 
 
-def test_only_events_end_if_retries_may_outlast_their_expiry(settings):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": True}
+def test_an_event_past_its_maximum_age_ends_without_a_mark():
     retry = overdue_job("failed")
     event = overdue_job("failed", meta={"data": {"pgjobs_max_age": 60}})
     overdue_job(meta={"data": {"pgjobs_max_age": "soon"}})
 
-    expiry.mark_retries(connection, [retry.id])
     for events in (False, True):
         expiry.expire_retries(connection, limit=10, events=events)
 
-    assert expiry.find_late_retries(connection, [retry.id]) == []
     assert select("id", "jobs_active", "meta IS NULL") == [retry.id]
     assert select("id, status", "jobs_completed") == [(event.id, "dead")]
 

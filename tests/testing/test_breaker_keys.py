@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs import Breaker, get_job, models
 from django_pgjobs.administration.operations import open_breaker
-from django_pgjobs.administration.probes import probe_breaker
+from django_pgjobs.administration.operations.breakers import probe_breaker
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.observability.status.health import read_health
@@ -45,9 +45,7 @@ def statuses(jobs):
 
 
 @pytest.mark.slow
-def test_a_dead_host_blocks_only_its_own_jobs(post, down, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+def test_a_dead_host_blocks_only_its_own_jobs(post, down):
     dead = [post.enqueue(host="down.example") for _ in range(4)]
     others = [post.enqueue(host=host) for host in ("a.example", "b.example") * 2]
 

@@ -95,9 +95,7 @@ def test_the_jobs_of_a_chunk_can_end_differently(declare):
     assert runs[4].error is failure
 
 
-def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare, settings):
-    settings.PGJOBS = {"ISOLATE_FAILURES": False}
-
+def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare):
     @declare(chunk=10, max_attempts=2)
     async def index(jobs: list[ChunkedJob]) -> None:
         if jobs[0].attempt == 1:
@@ -115,9 +113,7 @@ def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare, settings
     assert [(run.outcome.value, run.attempt) for run in second] == [("completed", 2)] * 2
 
 
-def test_a_timeout_applies_to_the_whole_call(declare, settings):
-    settings.PGJOBS = {"ISOLATE_FAILURES": False}
-
+def test_a_timeout_applies_to_the_whole_call(declare):
     @declare(chunk=10, timeout=timedelta(milliseconds=50))
     def index(jobs: list[ChunkedJob]) -> None:
         while True:
@@ -132,7 +128,7 @@ def test_a_timeout_applies_to_the_whole_call(declare, settings):
 
 
 def test_a_limit_counts_jobs_and_not_calls(declare, calls):
-    @declare(chunk=4, schema=Page, limits=[Limit("index", at_a_time=2)])
+    @declare(chunk=4, schema=Page, limits=[Limit("index", concurrency=2)])
     def index(jobs: list[ChunkedJob]) -> None:
         calls.append(numbers(jobs))
 

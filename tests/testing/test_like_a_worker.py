@@ -28,7 +28,7 @@ def run_worker():
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("run", [run_jobs, pytest.param(run_worker, marks=pytest.mark.slow)])
 def test_cancellations_and_progress_end_alike(declare, settings, run):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "POLL_INTERVAL": 0.1}
+    settings.PGJOBS = {"POLL_INTERVAL": 0.1}
     seen = {}
 
     @declare

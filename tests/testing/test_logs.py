@@ -126,9 +126,7 @@ def test_a_log_of_long_entries_has_a_bound_too(declare):
     assert log.endswith("no \\x00 NUL")
 
 
-def test_the_jobs_of_a_chunk_share_their_log(declare, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+def test_the_jobs_of_a_chunk_share_their_log(declare):
     @declare(chunk=5)
     def count(jobs: list[ChunkedJob]) -> None:
         logger.warning("%s jobs", len(jobs))

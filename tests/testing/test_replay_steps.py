@@ -15,11 +15,6 @@ from tests.app.jobs import noop
 pytestmark = pytest.mark.django_db
 
 
-@pytest.fixture(autouse=True, params=[False, True], ids=["lenient", "strict"])
-def strictness(request, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "STRICT_STEPS": request.param}
-
-
 def test_a_correct_handler_is_replayed_after_each_step_and_reported_once(declare):
     events = []
 

@@ -586,7 +586,7 @@ def test_old_failures_no_longer_count_for_a_breaker(declare):
 def test_jobs_of_a_group_run_in_order_and_those_of_a_limit_run_all(declare):
     done = []
 
-    @declare(group_by="account", at_a_time=1)
+    @declare(group_by="account", concurrency=1)
     def book(account: int, number: int) -> None:
         done.append(number)
 
@@ -647,17 +647,14 @@ def test_a_rate_limit_stays_closed_for_its_whole_period(declare, by):
     assert len(run_jobs()) == 1
 
 
-@pytest.mark.parametrize(("is_exact", "status"), [(False, "cancelled"), (True, "completed")])
-def test_a_handler_may_cancel_its_own_job(declare, settings, is_exact, status):
-    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact}
-
+def test_a_handler_may_cancel_its_own_job(declare):
     @declare
     def cancel_itself(context: JobContext) -> None:
         operations.cancel(None, [context.id])
 
     cancel_itself.enqueue()
 
-    assert outcomes(run_jobs()) == [("completed", status)]
+    assert outcomes(run_jobs()) == [("completed", "completed")]
 
 
 def test_a_job_that_is_gone_when_its_handler_ends_is_an_error(declare):

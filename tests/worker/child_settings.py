@@ -6,9 +6,4 @@ from tests.suite_settings import base_settings
 
 INSTALLED_APPS = ["tests.worker.child_jobs.ChildJobs"]
 USE_I18N = False
-PGJOBS = base_settings() | {
-    "DEFAULT_TIMEOUT": 3600,
-    "PROGRESS_EXTENDS_TIMEOUT": True,
-    "KEEP_LOGS": "all",
-    "MIDDLEWARE": ["tests.worker.child_jobs.announce"],
-}
+PGJOBS = base_settings() | {"MIDDLEWARE": ["tests.worker.child_jobs.announce"]}

@@ -17,7 +17,7 @@ def noop(): ...
 
 def mixed_registry(*, has_processes=False):
     registry = Registry()
-    jobs = {"backfill": {}, "mail": {}, "limited": {"limits": (Limit("one", at_a_time=1),)}}
+    jobs = {"backfill": {}, "mail": {}, "limited": {"limits": (Limit("one", concurrency=1),)}}
     if has_processes:
         jobs["resize"] = {"pool": "processes"}
     for name, declared in jobs.items():

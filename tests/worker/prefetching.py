@@ -14,7 +14,7 @@ def index(jobs): ...
 @pytest.fixture
 def worker(new_worker):
     """Return a worker with four slots, whose recent jobs were fast."""
-    worker = new_worker(prefetch=True, fair=False)
+    worker = new_worker(prefetch=True)
     worker._capacity.loads["threads"].run_time.note(0.0001)
     learn(worker, "mail", 0.0001)
     return worker

@@ -7,7 +7,6 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.store.finish import Success
@@ -30,9 +29,7 @@ def run_attempt(attempt, registry, watch=WATCH, **options):
 
 def success_of(job_id, fence_token, result):
     """Return the outcome of a handler that has done all of its work."""
-    return Success(
-        job_id, fence_token, result, overrides_cancellation=get_settings().exact_outcomes
-    )
+    return Success(job_id, fence_token, result, overrides_cancellation=True)
 
 
 def call_handler(attempt):

@@ -28,8 +28,8 @@ class Clock:
     now: float = 1000.0
 
 
-def options_of(*, fair=True, prefetch=False, **options):
-    settings = replace(get_settings(), fair_names=fair, prefetch=prefetch)
+def options_of(*, prefetch=False, **options):
+    settings = replace(get_settings(), prefetch=prefetch)
     usual = {"queues": None, "is_strict": False, "concurrency": 4, "process_concurrency": 1}
     return WorkerOptions(async_concurrency=1, settings=settings, **usual | options)
 

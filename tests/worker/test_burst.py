@@ -20,14 +20,8 @@ from tests.worker.stepped import options_of
 def noop(): ...
 
 
-@pytest.mark.parametrize(
-    ("waits", "rate", "left"),
-    [(True, "per_second", 0), (True, "per_day", 2), (False, "per_minute", 2)],
-)
-def test_a_burst_worker_waits_for_a_rate_or_names_it(
-    tables, declare, settings, caplog, *, waits, rate, left
-):
-    settings.PGJOBS = {"WAIT_FOR_RATE_LIMITS": waits}
+@pytest.mark.parametrize(("rate", "left"), [("per_second", 0), ("per_day", 2)])
+def test_a_burst_worker_waits_for_a_rate_or_names_it(tables, declare, caplog, rate, left):
     sent = []
 
     @declare(limits=[Limit("sms", **{rate: 3})])
@@ -40,7 +34,6 @@ def test_a_burst_worker_waits_for_a_rate_or_names_it(
 
     assert len(sent) == 5 - left
     assert ("sms: 2" in caplog.text) == bool(left)
-    assert ("WAIT_FOR_RATE_LIMITS" in caplog.text) == (not waits)
 
 
 @pytest.mark.parametrize("obstacle", [None, "other queue", "pause", "zero", "exhausted"])
@@ -59,8 +52,7 @@ def test_it_waits_only_for_jobs_that_it_could_then_run(connection, obstacle):
     assert (seconds is None) == bool(obstacle)
 
 
-def test_run_jobs_never_waits(db, declare, settings):
-    settings.PGJOBS = {"WAIT_FOR_RATE_LIMITS": True}
+def test_run_jobs_never_waits(db, declare):
     send = declare(name="send", limits=[Limit("sms", per_minute=3)])(noop)
     enqueue_many([send.prepare()] * 5)
 

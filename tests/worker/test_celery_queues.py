@@ -21,13 +21,12 @@ class Task(JobDefinition):
 
 
 @pytest.fixture
-def registry(settings):
+def registry():
     def noop(): ...
 
     @with_worker_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def task(): ...
 
-    settings.PGJOBS = {"SERVE_CELERY_QUEUES": False}
     registry = Registry()
     registry.add(JobDefinition(name="job", function=noop))
     for queue in ("celery", "default", SETTLE_QUEUE):
@@ -43,11 +42,8 @@ def test_only_a_queue_with_nothing_but_tasks_is_left(registry, caplog):
     assert "queue=default" in caplog.text
 
 
-@pytest.mark.parametrize(("queues", "serves_all"), [({"celery": 1}, False), (None, True)])
-def test_a_worker_can_be_told_to_run_the_tasks(registry, settings, queues, serves_all):
-    settings.PGJOBS = {"SERVE_CELERY_QUEUES": serves_all}
-
-    assert find_celery_queues(worker_options(queues=queues), registry) is None
+def test_a_worker_can_be_told_to_run_the_tasks(registry):
+    assert find_celery_queues(worker_options(queues={"celery": 1}), registry) is None
 
 
 def test_an_undeclared_queue_is_left_for_a_while_after_its_last_task(db, monkeypatch):

@@ -49,7 +49,7 @@ def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, 
 def test_the_doctor_and_the_worker_agree_on_a_pool_size(
     settings, monkeypatch, *, chosen, size, spare, is_enough
 ):
-    settings.PGJOBS = {"FAIR_NAMES": True, **chosen}
+    settings.PGJOBS = chosen
     jobs = declaring(is_async=True)
     monkeypatch.setattr(live_checks, "registry", jobs)
     monkeypatch.setitem(connections.settings["default"]["OPTIONS"], "pool", {"max_size": size})
@@ -62,8 +62,7 @@ def test_the_doctor_and_the_worker_agree_on_a_pool_size(
     assert bool(live_checks._check_pools(get_settings()).findings) is not is_enough
 
 
-def test_the_guides_pool_has_room_for_every_thread(settings):
-    settings.PGJOBS = {"FAIR_NAMES": True}
+def test_the_guides_pool_has_room_for_every_thread():
     worker = replace(
         options(), concurrency=10, settings=get_settings(), is_concurrency_default=True
     )

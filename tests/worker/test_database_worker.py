@@ -26,7 +26,7 @@ from tests.worker.turns import registry_of
 __all__ = ["listen", "stepped_worker"]
 
 
-ONE = (Limit("bank", at_a_time=1),)
+ONE = (Limit("bank", concurrency=1),)
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def new_worker(stepped_worker):
     """Return a function that makes a worker with four slots."""
 
     def new_worker(registry=None, **options):
-        return stepped_worker(options_of(fair=False, **options), registry or registry_of())
+        return stepped_worker(options_of(**options), registry or registry_of())
 
     return new_worker
 

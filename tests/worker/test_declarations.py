@@ -12,7 +12,7 @@ from tests import factories
 from tests.store.rows import HOUR, select
 from tests.worker.turns import Turns, registry_of
 
-BANK = Limit("bank", at_a_time=1)
+BANK = Limit("bank", concurrency=1)
 
 
 def test_a_limit_applies_to_jobs_with_a_former_name(connection):

@@ -76,7 +76,7 @@ def test_handlers_and_the_worker_stop_after_the_tolerance(settings, tolerance, s
     ("options", "fields", "stops"),
     [
         ({}, {"group_key": ""}, True),
-        ({"at_a_time": 5}, {}, True),
+        ({"concurrency": 5}, {}, True),
         ({"limits": [Limit("bank", concurrency=2, per_second=1)]}, {}, True),
         ({"limits": [Limit("bank", per_second=1)]}, {}, False),
         ({}, {"is_capped": True}, False),
@@ -104,7 +104,7 @@ def test_the_default_limit_of_a_command_is_not_declared():
     cases = [
         ({}, False),
         ({"concurrency": 1}, True),
-        ({"at_a_time": 1}, True),
+        ({"concurrency": 1}, True),
         ({"concurrency": None}, False),
         ({"overlap": "allow"}, False),
         ({"limits": [Limit("disk", concurrency=1)]}, True),

@@ -72,8 +72,7 @@ def machine(monkeypatch, settings):
     def machine(megabytes, **chosen):
         monkeypatch.setattr(os, "sched_getaffinity", lambda pid: range(8), raising=False)
         monkeypatch.setattr(worker_options, "available_memory", lambda: megabytes * MB)
-        usual = {"DEFAULTS": "0.12", "FOLLOW_MEMORY_LIMIT": True, "FOLLOW_CPU_LIMIT": False}
-        settings.PGJOBS = usual | chosen
+        settings.PGJOBS = {"FOLLOW_MEMORY_LIMIT": True} | chosen
 
     return machine
 
@@ -208,7 +207,6 @@ def embedded_options(monkeypatch, **given):
         ({"concurrency": 2}, {}, None, 0),
         ({}, {"CONCURRENCY": 2}, None, 0),
         ({}, {"CONCURRENCY": 3}, None, 1),
-        ({}, {"FAIR_NAMES": False}, None, 0),
         ({}, {}, {"max_size": 4}, 1),
         ({}, {}, {"max_size": 3}, 0),
     ],
@@ -216,7 +214,7 @@ def embedded_options(monkeypatch, **given):
 def test_an_embedded_worker_has_a_spare_thread_within_the_sizes_that_are_set(  # noqa: PLR0917
     settings, monkeypatch, given, own, pool, spare
 ):
-    settings.PGJOBS = {"FAIR_NAMES": True, **own}
+    settings.PGJOBS = own
     monkeypatch.setitem(connections.settings["default"]["OPTIONS"], "pool", pool)
 
     assert embedded_options(monkeypatch, **given).count_spare_threads(Registry()) == spare

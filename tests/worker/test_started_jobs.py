@@ -13,18 +13,14 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, Phase, build_context
 from django_pgjobs.worker.run.outcomes.end_attempt import end_from_outside
-from tests.app.jobs import fail_once, noop, snooze
+from tests.app.jobs import noop, snooze
 from tests.store import calls
 
 SOON = timedelta(seconds=10)
 
 
-@pytest.mark.parametrize(
-    ("job", "may_retry"), [(snooze, False), (snooze, True), (fail_once, True)]
-)
-def test_a_started_job_does_not_expire(db, settings, job, may_retry):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": may_retry}
-    job.using(expires=SOON).enqueue()
+def test_a_snoozed_job_does_not_expire(db):
+    snooze.using(expires=SOON).enqueue()
     run_jobs(raise_errors=False)
     advance("1h")
 

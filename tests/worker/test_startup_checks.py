@@ -6,7 +6,6 @@ import pytest
 from django.db import connections
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.worker.role_checks import explain_required_grants
@@ -60,7 +59,6 @@ def test_a_development_server_syncs_the_schedules(check, settings):
 
 
 def test_missing_grants_keep_a_worker_from_starting_only_if_required(db, settings):
-    settings.PGJOBS = {"REQUIRE_GRANTS": True}
     assert explain_required_grants("default") is None
 
     with connections["default"].cursor() as cursor:
@@ -69,14 +67,3 @@ def test_missing_grants_keep_a_worker_from_starting_only_if_required(db, setting
 
     settings.PGJOBS = {"REQUIRE_GRANTS": False}
     assert explain_required_grants("default") is None
-
-
-@pytest.mark.parametrize(("defaults", "lines"), [(None, 1), ("0.4", 0), ("0.10", 0)])
-def test_only_a_worker_without_defaults_says_what_that_means(settings, caplog, defaults, lines):
-    settings.PGJOBS = {"DEFAULTS": defaults}
-    caplog.set_level("INFO", "django_pgjobs")
-    options = worker_options()
-
-    StartupChecks(worker_id="w", options=options, maintains=False, sends_alerts=False).run([])
-
-    assert caplog.text.count(f'"DEFAULTS": "{NEWEST}"') == lines

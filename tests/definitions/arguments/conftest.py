@@ -27,19 +27,3 @@ def annotated(declare, seen):
         return declare(name="tests.one", **options)(handler)
 
     return annotated
-
-
-@pytest.fixture
-def exact(settings):
-    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": True}
-
-
-@pytest.fixture
-def inexact(settings):
-    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": False}
-
-
-@pytest.fixture(params=[False, True], ids=["inexact", "exact"])
-def is_exact(request, settings):
-    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": request.param}
-    return request.param

@@ -8,15 +8,14 @@ from functools import cached_property
 import pydantic
 
 
-def describe(value, *, with_unset=True):
+def describe(value):
     """Return nested lists of text, which are equal only for the same types, order and state."""
 
     def walk(value):
         kind = type(value)
         if isinstance(value, pydantic.BaseModel):
-            given = value.model_fields_set if with_unset else None
             private = sorted((value.__pydantic_private__ or {}).items())
-            parts = [attributes_of(value), value.model_extra, private, given]
+            parts = [attributes_of(value), value.model_extra, private, value.model_fields_set]
         elif is_dataclass(kind):
             parts = attributes_of(value)
         elif isinstance(value, dict):

@@ -11,7 +11,7 @@ from typing_extensions import TypeAliasType
 
 from django_pgjobs.testing import run_jobs
 
-pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("is_exact")]
+pytestmark = pytest.mark.django_db
 
 T = TypeVar("T")
 K = TypeVar("K")

@@ -86,7 +86,7 @@ def test_an_unchanged_cursor_is_saved_with_the_newest_key(db, settings):
     context = JobContext(id=row.id, name="tests.pay", _fence_token=row.fence_token)
 
     for keys in ([KEY], [newest, KEY]):
-        settings.PGJOBS = {"ENCRYPTION_KEYS": keys, "ENCRYPT_RESULTS": True}
+        settings.PGJOBS = {"ENCRYPTION_KEYS": keys}
         context.save_cursor(7)
 
     settings.PGJOBS = {"ENCRYPTION_KEYS": [newest]}
@@ -104,7 +104,7 @@ def test_an_unchanged_cursor_is_saved_with_the_newest_key(db, settings):
     ],
 )
 def test_the_option_overrides_the_setting(declare, settings, default, option, names):
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [KEY], "ENCRYPT": default, "ENCRYPT_RESULTS": True}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [KEY], "ENCRYPT": default}
 
     @declare(encrypt=option)
     def pay(**arguments): ...

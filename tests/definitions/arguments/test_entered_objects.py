@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from django_pgjobs.admin.jobs.clone_form import ArgumentsForm
 from django_pgjobs.testing import run_jobs
 
-pytestmark = pytest.mark.usefixtures("db", "exact")
+pytestmark = pytest.mark.django_db
 
 Mode = TextChoices("Mode", {"DRY": "dry", "LIVE": "live"})
 Rate = Enum("Rate", {"HALF": 0.5})

@@ -23,33 +23,24 @@ pytestmark = [pytest.mark.django_db, pytest.mark.parametrize("seed", SEEDS)]
 
 @pytest.fixture
 def shapes(seed, settings):
-    settings.PGJOBS = {
-        "EXACT_TYPES": seed % 2 == 0,
-        "ENCRYPT": seed % 3 == 0,
-        "ENCRYPTION_KEYS": [encryption.new_key()],
-    }
+    settings.PGJOBS = {"ENCRYPT": seed % 3 == 0, "ENCRYPTION_KEYS": [encryption.new_key()]}
     return Shapes(seed)
 
 
-def test_each_attempt_gets_the_state_that_was_passed(shapes, annotated, seen, settings, caplog):
-    is_exact = settings.PGJOBS["EXACT_TYPES"]
+def test_each_attempt_gets_the_state_that_was_passed(shapes, annotated, seen):
     for shape in [shapes.object(3) for _ in range(4)] * 2:
         value = shape.make()
-        state = describe(value, with_unset=is_exact)
+        state = describe(value)
         seen.clear()
-        caplog.clear()
         annotated(shape.annotation, failures=1, backoff=0).enqueue(value)
         run_jobs(raise_errors=False)
         run_jobs()
 
-        assert describe(value, with_unset=is_exact) == state
-        if not is_exact and "EXACT_TYPES" in caplog.text:
-            assert seen == [value, value]
-        else:
-            assert [describe(got, with_unset=is_exact) for got in seen] == [state, state]
+        assert describe(value) == state
+        assert [describe(got) for got in seen] == [state, state]
 
 
-def test_a_class_that_cannot_travel_is_reported_whatever_the_value(shapes, annotated, exact):
+def test_a_class_that_cannot_travel_is_reported_whatever_the_value(shapes, annotated):
     inner = shapes.object(1, pin=Shape(pydantic.SecretStr | None, lambda: None))
     outer = shapes.object(1, inner=Shape(list[inner.annotation], list))
 

@@ -48,10 +48,6 @@ class Export(BaseModel):
     report: Report = Field(default_factory=Report)
 
 
-def count_warnings(caplog):
-    return sum("EXACT_TYPES" in message for message in caplog.messages)
-
-
 def put(job, value, save=operations.put_schedule):
     save(job, name="mine", cron="@daily", arguments={"value": value})
 
@@ -74,18 +70,9 @@ GENERATED = [
 
 @pytest.mark.parametrize("save", [operations.put_schedule, schedule])
 @pytest.mark.parametrize(("annotation", "value", "name"), GENERATED)
-def test_a_schedule_is_refused(annotated, exact, *, save, annotation, value, name):
+def test_a_schedule_is_refused(annotated, *, save, annotation, value, name):
     with pytest.raises(InvalidSchedule, match=rf"\.{name} .*context.uid"):
         put(annotated(annotation), value, save)
-
-
-@pytest.mark.parametrize(("annotation", "value"), [case[:2] for case in GENERATED])
-def test_without_the_setting_it_warns(annotated, inexact, seen, caplog, *, annotation, value):
-    put(annotated(annotation), value)
-    run_schedule()
-
-    assert seen == [value]
-    assert count_warnings(caplog) == 1
 
 
 @pytest.mark.parametrize(
@@ -99,7 +86,7 @@ def test_without_the_setting_it_warns(annotated, inexact, seen, caplog, *, annot
         (Payment | dict, {}, {}),
     ],
 )
-def test_explicit_and_constant_values_run(annotated, exact, seen, *, annotation, value, wanted):
+def test_explicit_and_constant_values_run(annotated, seen, *, annotation, value, wanted):
     put(annotated(annotation), value)
     run_schedule()
 
@@ -109,7 +96,7 @@ def test_explicit_and_constant_values_run(annotated, exact, seen, *, annotation,
 @pytest.mark.parametrize(
     ("schema", "explicit"), [(Payment, {"key": KEY}), (Report, {"day": date.max})]
 )
-def test_the_defaults_of_a_schema(declare, exact, schema, explicit):
+def test_the_defaults_of_a_schema(declare, schema, explicit):
     @declare(schema=schema)
     def handler(**arguments):
         pass
@@ -119,7 +106,7 @@ def test_the_defaults_of_a_schema(declare, exact, schema, explicit):
     operations.put_schedule(handler, name="mine", cron="@daily", arguments=explicit)
 
 
-def test_the_admin_saves_only_an_explicit_value(annotated, exact, seen, admin_client):
+def test_the_admin_saves_only_an_explicit_value(annotated, seen, admin_client):
     put(annotated(Report), None)
     row = CronSchedule.objects.get()
     refused = change_schedule(admin_client, row, payload=json.dumps({"value": {}}))
@@ -132,9 +119,9 @@ def test_the_admin_saves_only_an_explicit_value(annotated, exact, seen, admin_cl
 
 
 @pytest.mark.parametrize("kind", [Payment, Transfer])
-def test_a_run_of_an_older_schedule_waits(annotated, inexact, seen, settings, kind):
-    put(annotated(kind), {})
-    settings.PGJOBS = {"EXACT_TYPES": True}
+def test_a_run_waits_if_a_deploy_gives_its_schedule_a_generated_value(annotated, seen, kind):
+    put(annotated(dict), {})
+    annotated(kind)
     run_schedule()
 
     assert (seen, ActiveJob.objects.count()) == ([], 1)
@@ -143,7 +130,7 @@ def test_a_run_of_an_older_schedule_waits(annotated, inexact, seen, settings, ki
 
 @pytest.mark.parametrize("make", [dict, Payment])
 @pytest.mark.parametrize("given", [{}, {"key": KEY}])
-def test_upcast_must_give_the_same_object_each_time(annotated, exact, seen, make, given):
+def test_upcast_must_give_the_same_object_each_time(annotated, seen, make, given):
     annotated(int).enqueue(1)
     annotated(Payment, payload_version=2, upcast=lambda *_: {"value": make(**given)})
     run_jobs(raise_errors=False)
@@ -152,15 +139,16 @@ def test_upcast_must_give_the_same_object_each_time(annotated, exact, seen, make
     assert JobAttempt.objects.filter(error_message__contains="value.key").exists() != bool(given)
 
 
-def test_stored_data_without_the_key(annotated, is_exact, seen, caplog):
+def test_stored_data_without_the_key_does_not_run(annotated, seen):
     annotated(Payment).enqueue(None)
     ActiveJob.objects.update(payload={"value": {"$typed": {"employee_id": 1}}})
     run_jobs(raise_errors=False)
 
-    assert (len(seen), count_warnings(caplog)) == ((0, 0) if is_exact else (1, 1))
+    assert seen == []
+    assert "key" in JobAttempt.objects.get().error_message
 
 
-def test_a_new_field_with_a_repeatable_default_holds_no_job_back(annotated, exact, seen):
+def test_a_new_field_with_a_repeatable_default_holds_no_job_back(annotated, seen):
     @dataclass
     class Priced(Layout):
         currency: str = field(default_factory=lambda: "EUR")

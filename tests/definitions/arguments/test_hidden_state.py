@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from threading import Lock
 from uuid import uuid4
 
-import pydantic
 import pytest
 
 from django_pgjobs import operations
@@ -33,11 +32,6 @@ class Account:
         self.is_connected = False
 
 
-class PrivateAccount(pydantic.BaseModel):
-    number: int
-    _login: str = pydantic.PrivateAttr(default_factory=lambda: PROCESS["login"])
-
-
 @dataclass
 class Payment:
     number: int
@@ -51,18 +45,8 @@ class ComparedPayment(Payment):
     key: str = field(init=False)
 
 
-@pytest.mark.parametrize("kind", [Account, PrivateAccount])
-def test_the_worker_reads_its_own_credential(annotated, seen, inexact, monkeypatch, kind):
-    annotated(kind).enqueue(kind(number=1))
-    assert ActiveJob.objects.get().payload["value"] == {"$typed": {"number": 1}}
-    monkeypatch.setitem(PROCESS, "login", "of-the-worker")
-    run_jobs()
-
-    assert seen[0]._login == "of-the-worker"
-
-
 def test_a_result_has_no_credential(declare, settings):
-    settings.PGJOBS = {"EXACT_TYPES": False, "SECRETS": "refuse"}
+    settings.PGJOBS = {"SECRETS": "refuse"}
 
     @declare()
     def log_in() -> Account:
@@ -78,7 +62,7 @@ def test_a_result_has_no_credential(declare, settings):
     assert "of-the-" not in str(CompletedJob.objects.values().get())
 
 
-def test_half_of_a_connection_does_not_arrive(annotated, seen, inexact):
+def test_half_of_a_connection_does_not_arrive(annotated, seen):
     account = Account(1)
     account.client = Lock()
     account.is_connected = True
@@ -89,36 +73,29 @@ def test_half_of_a_connection_does_not_arrive(annotated, seen, inexact):
 
 
 @pytest.mark.parametrize("kind", [Payment, ComparedPayment])
-def test_a_generated_key_arrives_or_is_reported(annotated, seen, is_exact, caplog, kind):
+def test_a_generated_key_arrives_in_every_attempt(annotated, seen, kind):
     payment = kind(1)
     annotated(kind, failures=1, backoff=0).enqueue(payment)
     run_jobs(raise_errors=False)
     run_jobs()
 
-    arrives = is_exact or kind is ComparedPayment
-    assert [got.key == payment.key for got in seen] == [arrives, arrives]
-    assert ("value.key changes" in caplog.text) is not arrives
+    assert [got.key for got in seen] == [payment.key, payment.key]
 
 
 def clone_form(number):
     return CloneForm(ActiveJob.objects.get(), {"arg-value": f'{{"number": {number}}}'})
 
 
-def test_an_edited_clone_never_shares_a_generated_key(annotated, seen, is_exact):
-    job = annotated(Payment).enqueue(Payment(1))
+def test_an_edited_clone_never_shares_a_generated_key(annotated):
+    annotated(Payment).enqueue(Payment(1))
     form = clone_form(2)
-    assert form.is_valid() is not is_exact
-    if is_exact:
-        assert "generated key" in str(form.errors)
-        return
-    operations.clone(job.id, arguments=form.cleaned_data["arguments"])
-    run_jobs()
 
-    assert seen[0].key != seen[1].key
+    assert not form.is_valid()
+    assert "generated key" in str(form.errors)
 
 
 @pytest.mark.parametrize(("value", "number"), [(Payment(1), 1), (Account(1), 2)])
-def test_other_clones_keep_their_state(annotated, seen, exact, value, number):
+def test_other_clones_keep_their_state(annotated, seen, value, number):
     job = annotated(type(value)).enqueue(value)
     form = clone_form(number)
     assert not form.errors
@@ -129,9 +106,7 @@ def test_other_clones_keep_their_state(annotated, seen, exact, value, number):
 
 
 @pytest.mark.parametrize(("step", "pages"), [(1, [1, 2, 3]), (0, [1])])
-def test_a_changed_attribute_makes_a_next_run(declare, seen, settings, step, pages):
-    settings.PGJOBS = {"EXACT_TYPES": True, "UNIQUE_NEXT_RUN": True}
-
+def test_a_changed_attribute_makes_a_next_run(declare, seen, step, pages):
     @declare(unique_by=[])
     def read(account: Account):
         seen.append(account.page)
@@ -149,7 +124,7 @@ def test_a_changed_attribute_makes_a_next_run(declare, seen, settings, step, pag
 
 @pytest.mark.parametrize("option", ["redact", "encrypt"])
 def test_privacy_covers_attributes(annotated, settings, admin_client, option):
-    settings.PGJOBS = {"EXACT_TYPES": True, "ENCRYPTION_KEYS": [encryption.new_key()]}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [encryption.new_key()]}
     pay = annotated(Payment, **{option: ["value"]})
     payment = Payment(1)
     payment.customer = "canary"
@@ -170,7 +145,7 @@ class Record:
         return self.values[name]
 
 
-def test_a_class_that_looks_up_unknown_attributes(annotated, seen, is_exact):
+def test_a_class_that_looks_up_unknown_attributes(annotated, seen):
     annotated(Record).enqueue(Record({"total": 1}))
     run_jobs()
 
@@ -187,13 +162,6 @@ class Route:
             self.path = [stop, self.path]
 
 
-def test_a_deep_attribute_is_left_to_the_constructor(annotated, seen, inexact):
-    annotated(Route).enqueue(Route(2000))
-    run_jobs()
-
-    assert seen[0].path[0] == 1999
-
-
-def test_exact_types_refuse_an_attribute_that_is_too_deep_to_compare(annotated, exact):
+def test_an_attribute_that_is_too_deep_to_compare_is_refused(annotated):
     with pytest.raises(InvalidPayload):
         annotated(Route).enqueue(Route(2000))

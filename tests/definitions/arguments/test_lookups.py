@@ -117,9 +117,7 @@ def test_keys_lead_into_tuples_and_dicts_with_integer_keys(remind):
 
 
 @pytest.mark.parametrize("note", ["", "state beside the data"])
-def test_an_object_is_found_by_itself_and_by_a_field(db, declare, settings, note):
-    settings.PGJOBS = {**settings.PGJOBS, "EXACT_TYPES": True}
-
+def test_an_object_is_found_by_itself_and_by_a_field(db, declare, note):
     @declare
     def ship(order: Order): ...
 

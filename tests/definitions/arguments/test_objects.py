@@ -47,10 +47,6 @@ def model(name="Model", /, **fields):
     return pydantic.create_model(name, **fields)
 
 
-def warnings_in(caplog):
-    return [message for message in caplog.messages if "EXACT_TYPES" in message]
-
-
 @dataclass
 class Charge:
     amount: Decimal
@@ -124,16 +120,15 @@ ORDINARY = {
 
 
 @pytest.mark.parametrize("value", ORDINARY.values(), ids=ORDINARY)
-def test_an_ordinary_object_arrives_in_every_attempt(annotated, seen, is_exact, caplog, value):
+def test_an_ordinary_object_arrives_in_every_attempt(annotated, seen, value):
     annotated(type(value), failures=1, backoff=0).enqueue(value)
     run_jobs(raise_errors=False)
     run_jobs()
 
     assert describe(seen) == describe([value, value])
-    assert not warnings_in(caplog)
 
 
-def test_a_generic_dataclass(annotated, is_exact):
+def test_a_generic_dataclass(annotated):
     job = annotated(Box[Mode])
     job.enqueue(Box[Mode](Mode.LIVE))
 
@@ -149,14 +144,14 @@ def test_a_generic_dataclass(annotated, is_exact):
         (ORDINARY["set of models"], "0.10"),
     ],
 )
-def test_old_workers_get_only_what_they_can_rebuild(annotated, is_exact, value, release):
+def test_old_workers_get_only_what_they_can_rebuild(annotated, value, release):
     annotated(type(value)).enqueue(value)
 
     guard = ActiveJob.objects.get().payload["$pgjobs"]
     assert guard == {"$encrypted": [f"needs django-pgjobs {release}", ""]}
 
 
-def test_equal_objects_keep_the_key_of_their_data(annotated, is_exact):
+def test_equal_objects_keep_the_key_of_their_data(annotated):
     job = annotated(Payment, unique_by="value")
     job.enqueue(Payment(5))
     job.enqueue(Payment(5))
@@ -164,7 +159,7 @@ def test_equal_objects_keep_the_key_of_their_data(annotated, is_exact):
     assert ActiveJob.objects.get().idempotency_key == 'value={"amount":5}'
 
 
-def test_unequal_objects_with_the_same_data_are_no_duplicates(annotated, seen, is_exact):
+def test_unequal_objects_with_the_same_data_are_no_duplicates(annotated, seen):
     job = annotated(Charge | Refund, unique_by="value")
     for kind in (Charge, Refund, Refund):
         job.enqueue(kind(Decimal(5)))
@@ -173,9 +168,7 @@ def test_unequal_objects_with_the_same_data_are_no_duplicates(annotated, seen, i
     assert list(map(type, seen)) == [Charge, Refund]
 
 
-def test_such_an_object_can_be_the_next_run(declare, seen, settings):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
-
+def test_such_an_object_can_be_the_next_run(declare, seen):
     @declare(unique_by=[])
     def book(entry: Charge | Refund):
         seen.append(type(entry))
@@ -187,7 +180,7 @@ def test_such_an_object_can_be_the_next_run(declare, seen, settings):
     assert seen == [Charge, Refund]
 
 
-def test_a_job_keeps_a_derived_date(annotated, seen, exact, monkeypatch):
+def test_a_job_keeps_a_derived_date(annotated, seen, monkeypatch):
     annotated(Window).enqueue(Window())
     monkeypatch.setitem(WORLD, "today", date.max)
     run_jobs()
@@ -204,7 +197,7 @@ def put_schedule(job, value):
     operations.put_schedule(job, name="mine", cron="@daily", arguments={"value": value})
 
 
-def test_each_scheduled_run_derives_its_own_date(annotated, seen, is_exact, monkeypatch):
+def test_each_scheduled_run_derives_its_own_date(annotated, seen, monkeypatch):
     put_schedule(annotated(Window), Window())
     monkeypatch.setitem(WORLD, "today", date.max)
     run_schedule()
@@ -212,13 +205,13 @@ def test_each_scheduled_run_derives_its_own_date(annotated, seen, is_exact, monk
     assert seen[0].start == date.max
 
 
-def test_a_changed_default(annotated, seen, is_exact):
+def test_a_changed_default(annotated, seen):
     before = model(rate=(int, 19), removed=(int, 1))
     annotated(before).enqueue(before())
     annotated(model(rate=(int, 21)))
     run_jobs()
 
-    assert vars(seen[0]) == {"rate": 19 if is_exact else 21}
+    assert vars(seen[0]) == {"rate": 19}
     assert not seen[0].model_fields_set
 
 
@@ -233,7 +226,7 @@ class Ledger:
             payment.ledger = self
 
 
-def test_references_and_secrets_are_left_to_the_constructor(annotated, seen, is_exact):
+def test_references_and_secrets_are_left_to_the_constructor(annotated, seen):
     annotated(Ledger).enqueue(Ledger([Payment(1)]))
     assert "from-the-settings" not in str(ActiveJob.objects.get().payload)
     run_jobs()
@@ -262,38 +255,18 @@ class Unimported:
         (Unimported(), "Unimported.status"),
     ],
 )
-def test_what_cannot_travel_is_reported(annotated, seen, is_exact, caplog, *, value, name):
+def test_what_cannot_travel_is_refused(annotated, value, name):
     job = annotated(type(value))
-    if is_exact:
-        with pytest.raises(InvalidPayload, match=name):
-            job.enqueue(value)
-        return
-    job.enqueue(value)
-    job.enqueue(value)
-    run_jobs()
 
-    (warning,) = warnings_in(caplog)
-    assert name in warning
-    assert seen == [value, value]
+    with pytest.raises(InvalidPayload, match=name):
+        job.enqueue(value)
 
 
-def test_a_columns_text_still_becomes_a_member_without_the_setting(annotated, seen, inexact):
+def test_a_columns_text_becomes_a_member(annotated, seen):
     annotated(Mixed).enqueue(Mixed(plan="PAID"))
     run_jobs()
 
     assert seen[0].plan is Plan.PAID
-
-
-def test_state_does_not_get_an_object_refused_without_the_setting(annotated, settings, caplog):
-    settings.PGJOBS = {"EXACT_TYPES": False, "SECRETS": "refuse", "MAX_PAYLOAD_BYTES": 2000}
-    payment = Payment(1)
-    payment.token = "abc"
-    noted = ORDINARY["member like a text"]
-    job = annotated(Payment | list[type(noted)])
-    job.enqueue(payment)
-    job.enqueue([noted] * 50)
-
-    assert len(warnings_in(caplog)) == len(run_jobs()) == 2
 
 
 @dataclass
@@ -329,25 +302,22 @@ def test_the_size_is_checked_before_anything_is_built(annotated, monkeypatch):
 
 
 @pytest.mark.parametrize("member", [Plan.FREE, StrEnum("Tone", "A").A, IntEnum("Level", "A").A])
-def test_choices(annotated, seen, is_exact, caplog, member):
+def test_choices(annotated, seen, member):
     job = annotated(type(member) | list[type(member)], unique_by="value")
     job.enqueue(member)
     job.enqueue([member])
     assert not job.enqueue(member.value).created
     run_jobs()
 
-    expected = member if is_exact else member.value
-    assert describe(seen) == describe([expected, [expected]])
-    assert len(warnings_in(caplog)) == (0 if is_exact else 1)
+    assert describe(seen) == describe([member, [member]])
 
 
-def test_code_that_passes_or_wants_plain_data_gets_it(annotated, seen, is_exact, caplog):
+def test_code_that_passes_or_wants_plain_data_gets_it(annotated, seen):
     for annotation, value in [(str, Plan.FREE), (Plan, "FREE"), (Charge, {"amount": 1})]:
         annotated(annotation).enqueue(value)
         run_jobs()
 
     assert describe(seen) == describe(["FREE", "FREE", {"amount": 1}])
-    assert not warnings_in(caplog)
 
 
 @pytest.mark.parametrize("source", ["command", "form", "schedule", "schedule form", "upcast"])
@@ -359,7 +329,7 @@ def test_code_that_passes_or_wants_plain_data_gets_it(annotated, seen, is_exact,
         (Charge | dict, {"amount": "15"}, {"amount": "15"}),
     ],
 )
-def test_input(annotated, seen, is_exact, caplog, request, *, source, annotation, data, wanted):
+def test_input(annotated, seen, request, *, source, annotation, data, wanted):
     job = annotated(annotation)
     text = data if isinstance(data, str) else json.dumps(data)
     if source == "command":
@@ -381,13 +351,12 @@ def test_input(annotated, seen, is_exact, caplog, request, *, source, annotation
         annotated(annotation, payload_version=2, upcast=lambda arguments, _: {"value": data})
     run_jobs()
 
-    assert describe(seen) == describe([wanted if is_exact else data])
-    assert len(warnings_in(caplog)) == (0 if is_exact or wanted == data else 1)
+    assert describe(seen) == describe([wanted])
 
 
-def test_a_schedule_from_before_the_setting(annotated, seen, inexact, settings):
-    put_schedule(annotated(Mode), "dry_run")
-    settings.PGJOBS = {"EXACT_TYPES": True}
+def test_a_schedule_that_was_stored_as_plain_data(annotated, seen):
+    put_schedule(annotated(str), "dry_run")
+    annotated(Mode)
     run_schedule()
 
     assert seen == [Mode.DRY_RUN]
@@ -402,13 +371,13 @@ def test_a_schedule_from_before_the_setting(annotated, seen, inexact, settings):
         (Cached, '{"$typed": {"$noted": [{}, {"@snapshot": 1}]}}', "number"),
     ],
 )
-def test_bad_input_is_refused(annotated, exact, annotation, text, message):
+def test_bad_input_is_refused(annotated, annotation, text, message):
     annotated(annotation)
     with pytest.raises(CommandError, match=message):
         call_command("pgjobs_enqueue", "tests.one", f"value={text}")
 
 
-def test_upcast_keeps_own_state_and_derives_the_rest(annotated, seen, exact):
+def test_upcast_keeps_own_state_and_derives_the_rest(annotated, seen):
     def upcast(arguments, version):
         arguments["value"]["amount"] += 1
         return arguments
@@ -422,7 +391,7 @@ def test_upcast_keeps_own_state_and_derives_the_rest(annotated, seen, exact):
 
 
 @pytest.mark.parametrize("value", [[Payment(1), Payment(2)], [Charge(1), Refund(2)]])
-def test_upcast_never_gives_state_to_the_wrong_object(annotated, seen, exact, value):
+def test_upcast_never_gives_state_to_the_wrong_object(annotated, seen, value):
     annotation = list[type(value[0]) | type(value[1])]
     annotated(annotation).enqueue(value)
     annotated(annotation, payload_version=2, upcast=lambda old, _: {"value": old["value"][::-1]})
@@ -432,7 +401,7 @@ def test_upcast_never_gives_state_to_the_wrong_object(annotated, seen, exact, va
     assert "return the object itself" in JobAttempt.objects.get().error_message
 
 
-def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, exact, admin_client):
+def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, admin_client):
     payment = Payment(7654321)
     payment.password = "canary"
     job = annotated(Payment).enqueue(payment)

@@ -126,7 +126,6 @@ def test_the_handler_and_the_test_helpers_get_the_objects(take, seen, storage):
         ("Unimported", {"name": "a"}, {"name": "a"}),
     ],
 )
-@pytest.mark.usefixtures("inexact")
 def test_a_plain_value_is_never_converted(annotated, seen, annotation, given, received):
     annotated(annotation).enqueue(given)
 
@@ -267,9 +266,7 @@ def test_keys_are_those_of_the_data(declare):
     assert len(run_jobs()) == 2
 
 
-def test_a_unique_job_enqueues_its_next_run_with_another_object(declare, settings, seen):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
-
+def test_a_unique_job_enqueues_its_next_run_with_another_object(declare, seen):
     @declare(unique_by=[])
     def again(size: Size):
         seen.append(size)
@@ -326,7 +323,7 @@ def test_an_async_child_of_a_workflow(declare, seen):
     assert seen == [LINE]
 
 
-def test_schedules(take, storage, inexact, admin_client):
+def test_schedules(take, storage, admin_client):
     schedule(take, cron="@daily", arguments=ALL)
     synchronize(registry)
     assert not compare(registry).changed
@@ -352,7 +349,6 @@ def test_clones(take, storage):
     assert "unitPrice" in str(CloneForm(row, data | {"arg-order": "{}"}).errors)
 
 
-@pytest.mark.usefixtures("inexact")
 def test_the_command_asks_for_an_object_with_the_tag(take):
     call_command("pgjobs_enqueue", "tests.take", "size=large")
     call_command("pgjobs_enqueue", "tests.take", 'size={"$typed": "large"}')

@@ -23,11 +23,6 @@ __all__ = ["Size", "returning"]
 pytestmark = pytest.mark.django_db
 
 
-@pytest.fixture(autouse=True)
-def exact(settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "EXACT_TYPES": True}
-
-
 def record(name, /, **fields):
     """Make a dataclass. A field is an annotation, or a tuple of that and a default."""
     parts = ((key, *one) if type(one) is tuple else (key, one) for key, one in fields.items())
@@ -94,9 +89,7 @@ def test_a_choice_behind_an_alias_is_a_member(returning):
 
 @every_kind
 @every_place
-@pytest.mark.parametrize("exact_types", [False, True])
-def test_a_removed_field_is_ignored(returning, settings, make, place, exact_types):
-    settings.PGJOBS = {"EXACT_TYPES": exact_types}
+def test_a_removed_field_is_ignored(returning, make, place):
     old = make("Export", url=str, rows=Line, note=(str, ""))
     job = finished(returning(*place(old, old(url="/a", rows=LINE))))
     new = make("Export", url=str, note=(str, ""))
@@ -337,7 +330,7 @@ def test_a_constructor_that_takes_a_former_field_still_gets_it(returning):
 
 
 def test_the_note_gives_way_to_a_result_at_the_size_limit(returning, settings):
-    settings.PGJOBS = {"EXACT_TYPES": False, "MAX_PAYLOAD_BYTES": 2048}
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 2048}
     export = model("Export", url=str, note=(str, ""))
     value = export(url="a" * (2048 - len('{"$typed":{"url":""}}')))
 
@@ -368,7 +361,7 @@ def built(monkeypatch):
 
 
 def test_a_result_that_is_too_large_is_not_rebuilt(returning, settings, built):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "MAX_PAYLOAD_BYTES": 2048}
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 2048}
     job = finished(returning(list[Counted], [Counted(1)] * 200))
 
     with pytest.raises(ResultNotStored, match="MAX_PAYLOAD_BYTES"):

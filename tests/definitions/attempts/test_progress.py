@@ -156,9 +156,7 @@ def test_only_new_and_timely_progress_restarts_the_timeout(monkeypatch, reports,
 
 
 @pytest.mark.parametrize("timeout", [None, HOUR])
-def test_progress_extends_only_the_default_timeout(settings, timeout):
-    settings.PGJOBS = {"PROGRESS_EXTENDS_TIMEOUT": True}
-
+def test_progress_extends_only_the_default_timeout(timeout):
     def export(context): ...
 
     definition = JobDefinition(name="x", function=export, timeout=timeout)

@@ -43,7 +43,7 @@ DAY = date(2026, 1, 1)
 @pytest.mark.quick
 @pytest.mark.parametrize("encrypt", [False, True])
 def test_handles_parents_and_waits_get_the_object(returning, declare, settings, encrypt):
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": encrypt, "ENCRYPT_RESULTS": True}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": encrypt}
     child = returning("Line", LINE)
     seen = []
 
@@ -88,7 +88,6 @@ def test_a_process_without_the_code_gets_data(
     assert decode_stored(CompletedJob.objects.get().result) == for_old_releases
 
 
-@pytest.mark.parametrize("exact", [False, True])
 @pytest.mark.parametrize(
     ("annotation", "value"),
     [
@@ -99,17 +98,12 @@ def test_a_process_without_the_code_gets_data(
         (Line, {"$unkept": {"$unkept": DATA}}),
     ],
 )
-def test_a_plain_result_stays_plain(returning, settings, exact, annotation, value):
-    settings.PGJOBS = {"EXACT_TYPES": exact, "LEGACY_RESULTS": True}
-
+def test_a_plain_result_stays_plain(returning, annotation, value):
     assert finished(returning(annotation, value)).result == value
 
 
-@pytest.mark.parametrize(("exact", "kind"), [(False, str), (True, Plan)])
-def test_a_choice_is_a_member_only_with_exact_types(returning, settings, exact, kind):
-    settings.PGJOBS = {"EXACT_TYPES": exact}
-
-    assert type(finished(returning(Plan, Plan.FREE)).result) is kind
+def test_a_choice_is_a_member(returning):
+    assert finished(returning(Plan, Plan.FREE)).result is Plan.FREE
     assert CompletedJob.objects.get().result == "free"
 
 
@@ -153,8 +147,7 @@ class Querying(pydantic.BaseModel):
         (Querying, Querying.model_construct()),
     ],
 )
-def test_an_object_that_cannot_be_stored_fails_no_job(returning, settings, annotation, value):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+def test_an_object_that_cannot_be_stored_fails_no_job(returning, annotation, value):
     job = finished(returning(annotation, value, atomic=True))
 
     assert job.status == "completed"
@@ -162,8 +155,7 @@ def test_an_object_that_cannot_be_stored_fails_no_job(returning, settings, annot
         _ = job.result
 
 
-def test_a_changed_class_affects_only_readers_of_the_result(returning, declare, settings, caplog):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+def test_a_changed_class_affects_only_readers_of_the_result(returning, declare):
     job = finished(returning(Line, LINE))
     returning(Invoice)
     readers = [job]
@@ -176,11 +168,9 @@ def test_a_changed_class_affects_only_readers_of_the_result(returning, declare, 
 
     assert [reader.status for reader in readers] == ["completed"] * 2
     for reader in readers:
-        with pytest.raises(ResultNotStored, match="no longer fits"):
+        with pytest.raises(ResultNotStored, match="no longer fits") as raised:
             _ = reader.result
-    settings.PGJOBS = {"EXACT_OUTCOMES": False}
-    assert get_job(job.id).result == DATA
-    assert "plain data" in caplog.text
+        assert raised.value.data == DATA
 
 
 @pytest.mark.parametrize(("value", "data"), [(LINE, DATA), (Email(LINE.name), LINE.name)])

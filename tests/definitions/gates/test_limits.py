@@ -33,10 +33,7 @@ def declare(name: str = "tests.noop", **options) -> JobDefinition:
         ({"per_minute": 1, "per_hour": 1}, ["per_minute", "per_hour"]),
         ({"concurrency": -1}, ["concurrency", "-1"]),
         ({"concurrency": [1]}, ["concurrency", "[1]"]),
-        ({"at_a_time": -1}, ["at_a_time", "-1"]),
         ({"concurrency": True}, ["concurrency", "True"]),
-        ({"concurrency": 2, "at_a_time": 3}, ["concurrency=2", "at_a_time=3"]),
-        ({"concurrency": 0, "at_a_time": 3}, ["concurrency=0", "at_a_time=3"]),
         ({"per_day": 2**31}, ["per_day", "2147483648"]),
         ({"concurrency": 1, "by": 7}, ["by ", "7"]),
         ({"concurrency": 1, "by": [7]}, ["by ", "7"]),
@@ -57,21 +54,10 @@ def test_an_invalid_name_is_rejected(name):
         Limit(name, concurrency=1)
 
 
-@pytest.mark.parametrize("number", [0, 3])
-@pytest.mark.parametrize("keywords", [["at_a_time"], ["at_a_time", "concurrency"]], ids=str)
-def test_at_a_time_is_an_alias_of_concurrency(keywords, number):
-    limit, alias = Limit("a", concurrency=number), Limit("a", **dict.fromkeys(keywords, number))
-
-    assert (alias, hash(alias), repr(alias)) == (limit, hash(limit), repr(limit))
-    assert alias.concurrency == limit.at_a_time == limit.declared.at_a_time == number
-    assert alias != Limit("a", concurrency=number + 1)
-
-
-@pytest.mark.parametrize("keyword", ["concurrency", "at_a_time"])
 @pytest.mark.parametrize("before", [None, 0, 3])
 @pytest.mark.parametrize("after", [None, 0, 3])
-def test_replace_accepts_either_spelling(keyword, before, after):
-    limit = replace(Limit("a", concurrency=before, per_day=1), **{keyword: after})
+def test_replace_changes_the_concurrency(before, after):
+    limit = replace(Limit("a", concurrency=before, per_day=1), concurrency=after)
 
     assert replace(limit, per_day=2) == Limit("a", concurrency=after, per_day=2)
 
@@ -79,22 +65,20 @@ def test_replace_accepts_either_spelling(keyword, before, after):
 def test_replace_validates_the_new_limit():
     limit = Limit("a", concurrency=1)
 
-    with pytest.raises(InvalidHandler, match=r"concurrency=2.*at_a_time=3"):
-        replace(limit, concurrency=2, at_a_time=3)
     with pytest.raises(InvalidHandler, match="per_second"):
-        replace(limit, at_a_time=None)
+        replace(limit, concurrency=None)
 
 
 def test_a_limit_can_be_pickled():
-    limit = pickle.loads(pickle.dumps(Limit("a", at_a_time=3, by="customer")))  # noqa: S301
+    limit = pickle.loads(pickle.dumps(Limit("a", concurrency=3, by="customer")))  # noqa: S301
 
     assert limit == Limit("a", concurrency=3, by="customer")
-    assert replace(limit, concurrency=4).at_a_time == 4
+    assert replace(limit, concurrency=4).concurrency == 4
 
 
-def test_a_pickle_without_the_alias_can_be_loaded():
+def test_a_pickle_with_further_fields_can_be_loaded():
     limit = Limit.__new__(Limit)
-    limit.__setstate__(["a", 3, None, None, None, None, (), False, 1])
+    limit.__setstate__(["a", 3, None, None, None, None, (), False, 1, 3, 3])
 
     assert limit == Limit("a", concurrency=3)
 
@@ -108,7 +92,7 @@ def test_a_pickle_without_the_alias_can_be_loaded():
         ({"group_by": 7}, "group_by .*7"),
         ({"group_by": "account"}, "'account'"),
         ({"limits": [Limit("a", concurrency=1, cost="weight")]}, "'weight'"),
-        ({"at_a_time": "3"}, "concurrency .*'3'"),
+        ({"concurrency": "3"}, "concurrency .*'3'"),
     ],
     ids=str,
 )
@@ -131,13 +115,13 @@ def test_a_registry_knows_each_limit_once():
     bank = Limit("bank", concurrency=1, per_hour=9)
     for name in ("a", "b"):
         registry.add(declare(name, limits=[bank]))
-    registry.add(declare("c", at_a_time=3))
+    registry.add(declare("c", concurrency=3))
 
     declared = {limit.name: limit for limit in registry.limits()}
 
     assert set(declared) == {"bank", "c"}
     assert (declared["bank"].per_period, declared["bank"].period) == (9, timedelta(hours=1))
-    assert (declared["c"].at_a_time, declared["c"].per_period) == (3, None)
+    assert (declared["c"].concurrency, declared["c"].per_period) == (3, None)
 
 
 @pytest.mark.parametrize(
@@ -256,7 +240,7 @@ def test_a_rate_of_zero_is_declared_with_its_period(unit):
 def test_the_concurrency_of_a_job_adds_to_its_limits():
     bank = Limit("bank", per_day=2**31 - 1)
 
-    assert declare("a", limits=bank, at_a_time=0).limits == (bank, Limit("a", concurrency=0))
+    assert declare("a", limits=bank, concurrency=0).limits == (bank, Limit("a", concurrency=0))
 
 
 @pytest.mark.parametrize(("extra", "is_hashed"), [("", False), ("x", True)])

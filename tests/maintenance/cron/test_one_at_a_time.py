@@ -161,33 +161,28 @@ def test_manual_runs_wait_and_clones_do_not(connection, worker):
 @pytest.mark.django_db
 class TestDeclarations:
     @pytest.mark.parametrize(
-        ("is_strict", "options", "stored"),
+        ("options", "stored"),
         [
-            (True, {}, ("allow", True)),
-            (True, {"catch_up": "catch_up"}, ("allow", True)),
-            (True, {"overlap": "allow"}, ("allow", None)),
-            (True, {"overlap": "skip"}, ("skip", None)),
-            (False, {}, ("allow", None)),
+            ({}, ("allow", True)),
+            ({"catch_up": "catch_up"}, ("allow", True)),
+            ({"overlap": "allow"}, ("allow", None)),
+            ({"overlap": "skip"}, ("skip", None)),
         ],
     )
-    def test_only_an_undeclared_overlap_is_changed_by_the_setting(
-        self, declare, settings, is_strict, options, stored
-    ):
+    def test_only_an_undeclared_overlap_makes_runs_wait(self, declare, options, stored):
         declare(name="invoices", cron="@hourly", **options)(nothing)
-        settings.PGJOBS = {"STRICT_SCHEDULES": not is_strict}
         synchronize(registry)
-        settings.PGJOBS = {"STRICT_SCHEDULES": is_strict}
+        CronSchedule.objects.update(one_at_a_time=None)
 
         synchronize(registry)
 
         row = CronSchedule.objects.get(name="invoices")
         assert (row.overlap, row.one_at_a_time) == stored
 
-    def test_the_default_still_reads_as_allow(self):
+    def test_the_default_reads_as_allow(self):
         assert ScheduleOptions(cron="@daily").overlap == "allow"
 
-    def test_run_jobs_runs_every_time_in_order(self, declare, settings):
-        settings.PGJOBS = {"STRICT_SCHEDULES": True}
+    def test_run_jobs_runs_every_time_in_order(self, declare):
         seen = []
 
         @declare(name="invoices")

@@ -25,11 +25,6 @@ def nothing():
     pass
 
 
-@pytest.fixture(autouse=True)
-def strict(settings):
-    settings.PGJOBS = {"STRICT_SCHEDULES": True}
-
-
 @pytest.fixture
 def at(connection):
     """Return a function that runs the scheduler some hours after midnight."""
@@ -86,10 +81,8 @@ class TestBackoff:
 
         assert ActiveJob.objects.get().status == "failed"
 
-    @pytest.mark.parametrize(("overlap", "is_strict"), [("skip", False), ("allow", True)])
-    def test_other_schedules_keep_theirs(self, connection, at, settings, overlap, is_strict):
-        settings.PGJOBS = {"STRICT_SCHEDULES": is_strict}
-        hourly(overlap=overlap)
+    def test_a_schedule_that_allows_overlaps_keeps_its_backoff(self, connection, at):
+        hourly(overlap="allow")
         at(1)
         job = fail(connection)
 
@@ -247,8 +240,3 @@ class TestUniqueJob:
     @pytest.mark.parametrize("is_enqueued", [False, True])
     def test_it_waits_for_its_own_delay(self, periods, is_enqueued):
         assert periods(Retry(delay=HOUR), is_enqueued=is_enqueued) == [0]
-
-    def test_it_keeps_its_backoff_without_strict_schedules(self, periods, settings):
-        settings.PGJOBS = {**settings.PGJOBS, "STRICT_SCHEDULES": False}
-
-        assert periods(OSError()) == [0]

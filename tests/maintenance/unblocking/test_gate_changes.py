@@ -54,7 +54,7 @@ def test_every_statement_that_finishes_a_job_does_the_follow_up_work():
 
 @pytest.mark.parametrize("kind", ["job", "batch", "group", "limit"])
 def test_it_unblocks_jobs_that_a_dead_worker_left_blocked(connection, watch, kind):
-    worker = Turns(connection, registry_of(at_a_time=1 if kind == "limit" else None))
+    worker = Turns(connection, registry_of(concurrency=1 if kind == "limit" else None))
     options = {"group": "a"} if kind == "group" else {}
     first = enqueue_batch([noop.prepare()]) if kind == "batch" else noop.using(**options).enqueue()
     second = noop.using(after=first if kind in {"job", "batch"} else (), **options).enqueue()
@@ -105,7 +105,7 @@ def test_a_parent_that_was_locked_is_marked_later(connect, watch, worker):
 def test_a_raised_limit_reaches_all_its_keys(connection, watch, monkeypatch, keys):
     monkeypatch.setattr(gate_changes, "GATES_AT_MOST", 2)
     worker = Turns(
-        connection, registry_of(limits=[Limit("bank", at_a_time=1, per_tenant=keys > 1)])
+        connection, registry_of(limits=[Limit("bank", concurrency=1, per_tenant=keys > 1)])
     )
     enqueue_many(noop.using(tenant=1 + number % 5).prepare() for number in range(10))
     assert len(worker.begin()) == keys

@@ -17,7 +17,7 @@ from tests.worker.turns import Turns, registry_of
 
 @pytest.mark.parametrize(
     ("limits", "options"),
-    [([], {"group": "a"}), ([Limit("bank", at_a_time=1, per_tenant=True)], {})],
+    [([], {"group": "a"}), ([Limit("bank", concurrency=1, per_tenant=True)], {})],
     ids=["groups", "limits"],
 )
 def test_the_sweep_reaches_the_last_page_and_starts_over(connection, monkeypatch, limits, options):

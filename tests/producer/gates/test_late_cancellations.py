@@ -16,10 +16,7 @@ from django_pgjobs.store.finish import find_row_locked_jobs
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.worker import InlineWorker
 
-
-@pytest.fixture(autouse=True)
-def _switches(db, settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "UNIQUE_NEXT_RUN": True, "FULL_REPLACE": True}
+pytestmark = pytest.mark.django_db
 
 
 @pytest.fixture
@@ -123,9 +120,7 @@ class TestCancellation:
 
 
 class TestReplace:
-    @pytest.mark.parametrize("full_replace", [True, False])
-    def test_dependents_get_the_new_result(self, encode, publish, settings, full_replace):
-        settings.PGJOBS = {"FULL_REPLACE": full_replace}
+    def test_dependents_get_the_new_result(self, encode, publish):
         old = encode.enqueue()
         dependent = publish.using(after=old).enqueue()
         with running():
@@ -135,7 +130,7 @@ class TestReplace:
         run_jobs()
 
         assert (old.result, dependent.result) == ("old", ["new"])
-        assert later.result == ["new" if full_replace else "old"]
+        assert later.result == ["new"]
 
     def test_an_atomic_job_hands_over_too(self, declare, publish):
         @declare(unique_by="video", atomic=True)

@@ -68,11 +68,7 @@ def test_a_call_from_async_code_names_its_alternative(db, call, fix):
 
 @pytest.mark.parametrize("is_bulk", [False, True])
 @pytest.mark.parametrize("period", [None, "1h"])
-def test_a_job_that_absorbs_its_own_next_run_warns(
-    db, declare, caplog, settings, *, period, is_bulk
-):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": False}
-
+def test_a_job_that_absorbs_its_own_next_run_warns(db, declare, caplog, *, period, is_bulk):
     @declare(unique_by=[], unique_for=period)
     def poll():
         later = poll.using(delay="1h")

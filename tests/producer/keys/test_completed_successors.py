@@ -23,7 +23,7 @@ from tests.store import calls
 
 pytestmark = pytest.mark.usefixtures("tables")
 
-ENCRYPTION = {"ENCRYPT": True, "ENCRYPT_RESULTS": True}
+ENCRYPTION = {"ENCRYPT": True}
 
 
 @dataclass
@@ -46,9 +46,8 @@ def note(declare, done):
 
 
 @pytest.fixture
-def export(declare, settings, done):
+def export(declare, done):
     """A unique job that never looks at its cancellation."""
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
 
     @declare(name="clean_up")
     def clean_up():
@@ -100,9 +99,7 @@ def test_a_job_after_the_successor_runs_once(export, note, done, moment):
     assert done == ["old", ["second", "old.csv"]]
 
 
-@pytest.mark.parametrize("is_exact", [True, False])
-def test_a_restarted_batch_shares_the_outcome(export, note, done, settings, is_exact):
-    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact}
+def test_a_restarted_batch_shares_the_outcome(export, note, done):
     old = export.enqueue("old")
     with running():
         old.cancel()
@@ -114,9 +111,8 @@ def test_a_restarted_batch_shares_the_outcome(export, note, done, settings, is_e
     run_jobs()
 
     progress = batch.progress()
-    assert (progress.completed, progress.cancelled) == ((1, 0) if is_exact else (0, 1))
-    expected = [["success", "old.csv"]] if is_exact else [["failure", None], "cleaned"]
-    assert sorted(done, key=str) == sorted(["old", *expected], key=str)
+    assert (progress.completed, progress.cancelled) == (1, 0)
+    assert sorted(done, key=str) == sorted(["old", ["success", "old.csv"]], key=str)
 
 
 def test_the_successor_lets_its_group_continue(export, note, done):
@@ -246,9 +242,7 @@ class TestErasure:
 
         assert JobStep.objects.get().result is None
 
-    def test_a_copy_does_not_make_the_successor_the_persons(self, declare, settings):
-        settings.PGJOBS = {"EXACT_OUTCOMES": True, "EXACT_TYPES": True}
-
+    def test_a_copy_does_not_make_the_successor_the_persons(self, declare):
         @declare(unique_by=[])
         def charge(label: str) -> Receipt:
             return Receipt(customer_id=42)

@@ -1,4 +1,4 @@
-"""With ``UNIQUE_NEXT_RUN``, a unique job can enqueue its own next run."""
+"""A unique job can enqueue its own next run."""
 
 from __future__ import annotations
 
@@ -17,11 +17,6 @@ from tests.app.jobs import noop
 from tests.producer.races import from_outside
 
 pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
-
-
-@pytest.fixture(autouse=True)
-def next_runs(settings):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
 
 
 def test_a_crawler_runs_each_page_once(declare):
@@ -227,9 +222,7 @@ def test_an_overridden_asave_does_not_loop(declare, monkeypatch):
     assert ActiveJob.objects.get().payload == {"source": "handler"}
 
 
-def test_a_shared_function_can_ask_for_no_next_run(declare, settings):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True, "FULL_REPLACE": True}
-
+def test_a_shared_function_can_ask_for_no_next_run(declare):
     @declare(unique_by=[])
     def sync() -> None:
         sync.using(delay=5, replace=True, if_started="skip").enqueue()

@@ -19,15 +19,6 @@ from tests.producer.races import from_outside
 pytestmark = pytest.mark.usefixtures("tables")
 
 
-@pytest.fixture(autouse=True)
-def full_replace(request, settings):
-    settings.PGJOBS = {"FULL_REPLACE": getattr(request, "param", True)}
-    return settings.PGJOBS["FULL_REPLACE"]
-
-
-either_setting = pytest.mark.parametrize("full_replace", [True, False], indirect=True)
-
-
 @pytest.fixture
 def payroll(declare):
     paid, during = [], []
@@ -47,7 +38,6 @@ def payroll(declare):
     return SimpleNamespace(approve=approve, pay=pay, correct=correct, paid=paid, during=during)
 
 
-@either_setting
 @pytest.mark.parametrize(
     ("when", "is_granted", "outcome", "paid"),
     [
@@ -126,9 +116,8 @@ def test_an_added_job_does_not_wait_for_a_job_that_waits_for_it(payroll):
     assert payroll.paid == [3100]
 
 
-@either_setting
 @pytest.mark.parametrize("place", ["start", "step", "gap"])
-def test_a_superseded_workflow_starts_no_further_step(declare, place, full_replace):
+def test_a_superseded_workflow_starts_no_further_step(declare, place):
     paid = []
 
     @declare(unique_by=[])
@@ -145,9 +134,9 @@ def test_a_superseded_workflow_starts_no_further_step(declare, place, full_repla
     old = workflow.enqueue(3000)
     run_jobs()
 
-    assert paid == ([3100] if full_replace else [3000, 3100])
+    assert paid == [3100]
     assert CompletedJob.objects.get(pk=old.id).end_reason == "superseded"
-    assert old.status == ("cancelled" if full_replace else "completed")
+    assert old.status == "cancelled"
 
 
 def test_a_workflow_that_replaces_itself_keeps_its_steps_and_children(declare, payroll):
@@ -233,15 +222,14 @@ def test_a_running_child_starts_no_further_step(declare):
     assert paid == [3100]
 
 
-@either_setting
 @pytest.mark.parametrize(("old", "new"), [(0, "1d"), ("1d", 0)])
-def test_a_new_time_applies_or_is_reported(payroll, old, new, full_replace, caplog):
+def test_a_new_time_applies(payroll, old, new, caplog):
     payroll.pay.using(delay=old).enqueue(7, 3000)
     payroll.correct.using(delay=new).enqueue(7, 3100)
     run_jobs()
 
-    assert payroll.paid == ([] if (new if full_replace else old) else [3100])
-    assert ("reschedule()" in caplog.text) != full_replace
+    assert payroll.paid == ([] if new else [3100])
+    assert "reschedule()" not in caplog.text
 
 
 @pytest.mark.parametrize("position", [0, 1])

@@ -113,8 +113,7 @@ class TestDebounce:
 
         assert due_in(job) == 90
 
-    def test_a_full_replace_can_move_it_past_the_maximum(self, db, index, settings):
-        settings.PGJOBS = {"FULL_REPLACE": True}
+    def test_a_replace_can_move_it_past_the_maximum(self, db, index):
         job = index.enqueue(7)
 
         index.using(replace=True, at=FUTURE).enqueue(7)
@@ -388,8 +387,7 @@ def test_a_debounce_in_a_bulk_insert_updates_the_job_of_each_key(db, index):
     assert [one["version"] for one in enqueued(index)] == [7, 8, 9]
 
 
-def test_a_replace_in_a_bulk_insert_has_the_last_values(db, remind, settings):
-    settings.PGJOBS = {"FULL_REPLACE": True}
+def test_a_replace_in_a_bulk_insert_has_the_last_values(db, remind):
     remind.enqueue(7)
     first = remind.using(replace=True, group="a", at=PAST, expires=MINUTE).prepare(7)
     last = remind.using(replace=True, group="b", at=FUTURE, expires=FUTURE + 9 * MINUTE).prepare(7)
@@ -402,15 +400,11 @@ def test_a_replace_in_a_bulk_insert_has_the_last_values(db, remind, settings):
     assert (row.scheduled_at, row.expires_at) == (FUTURE, FUTURE + 9 * MINUTE)
 
 
-@pytest.mark.parametrize(("is_full", "expires"), [(True, None), (False, MINUTE)])
-def test_a_replaced_job_keeps_its_group_position_and_expiry(
-    db, remind, settings, is_full, expires
-):
-    settings.PGJOBS = {"FULL_REPLACE": is_full}
+def test_a_replaced_job_keeps_its_group_position_and_expiry(db, remind):
     remind.using(group="a", expires=FUTURE).enqueue(7)
     positions = select("gate, place", "job_places")
 
-    remind.using(replace=True, expires=expires).enqueue(7)
+    remind.using(replace=True).enqueue(7)
     enqueue_many([remind.using(group="a").prepare(7)])
 
     assert select("group_key, expires_at", "jobs_active") == [("a", FUTURE)]

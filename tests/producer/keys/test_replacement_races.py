@@ -27,7 +27,7 @@ DAY = timedelta(days=1)
 
 @pytest.fixture
 def pay(declare):
-    @declare(unique_by="employee", limits=[Limit("bank", at_a_time=1)])
+    @declare(unique_by="employee", limits=[Limit("bank", concurrency=1)])
     def pay(employee: int, amount: int = 0): ...
 
     return pay

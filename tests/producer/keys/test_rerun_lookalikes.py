@@ -112,11 +112,7 @@ def test_a_hook_belongs_to_the_coroutine_that_registers_it(declare, monkeypatch,
 @pytest.mark.parametrize("kind", ["debounce", "replace", "plain"])
 @pytest.mark.parametrize("error", [ConnectionError, Cancel, partial(Snooze, 60)])
 @pytest.mark.parametrize("is_cancelled", [True, False])
-def test_only_a_cancellation_ends_a_poller_that_raises(
-    declare, settings, kind, error, is_cancelled
-):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
-
+def test_only_a_cancellation_ends_a_poller_that_raises(declare, kind, error, is_cancelled):
     @declare(unique_by=[], debounce=5 if kind == "debounce" else None)
     def poll(context: JobContext):
         poll.using(delay="1d", replace=kind == "replace").enqueue()
@@ -132,10 +128,7 @@ def test_only_a_cancellation_ends_a_poller_that_raises(
 
 @pytest.mark.parametrize("kind", ["debounce", "replace", "plain"])
 @pytest.mark.parametrize("is_cancelled", [True, False])
-def test_only_a_cancellation_ends_a_poller_that_loses_its_lease(
-    declare, settings, kind, is_cancelled
-):
-    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
+def test_only_a_cancellation_ends_a_poller_that_loses_its_lease(declare, kind, is_cancelled):
     hour = timedelta(hours=1)
 
     @declare(unique_by=[], debounce=5 if kind == "debounce" else None)

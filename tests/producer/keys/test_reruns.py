@@ -39,11 +39,6 @@ class Position:
 
 
 @pytest.fixture(autouse=True)
-def next_runs(settings):
-    settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "UNIQUE_NEXT_RUN": True}
-
-
-@pytest.fixture(autouse=True)
 def receiver():
     def saved(instance, **kwargs):
         instance.on_save()
@@ -117,8 +112,7 @@ class TestSameArguments:
 
     @pytest.mark.slow
     @all_kinds
-    def test_allow_rerun_has_no_limit(self, unique, settings):
-        settings.PGJOBS = {"UNIQUE_NEXT_RUN": False}
+    def test_allow_rerun_has_no_limit(self, unique):
         runs = count(1)
 
         @unique

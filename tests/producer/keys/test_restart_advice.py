@@ -22,9 +22,7 @@ def done():
 
 
 @pytest.fixture
-def charge(declare, settings, done):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "FULL_REPLACE": True}
-
+def charge(declare, done):
     @declare(name="charge", unique_by=[])
     def charge(context: JobContext, *, stops: bool = True):
         if not (stops and context.is_cancelled):

@@ -21,9 +21,8 @@ def done():
 
 
 @pytest.fixture
-def export(declare, settings, done):
+def export(declare, done):
     """A unique job that stops when it is cancelled. The queue of its hook is paused."""
-    settings.PGJOBS = {"EXACT_OUTCOMES": True, "FULL_REPLACE": True}
     operations.pause("cleanup")
 
     @declare(name="clean_up", queue="cleanup", max_attempts=1)
@@ -253,8 +252,7 @@ class TestAHookThatWaitsForAJob:
         return start
 
     @pytest.fixture
-    def restart_and_report(self, declare, settings, done, start_deleting):
-        settings.PGJOBS = {"EXACT_OUTCOMES": True, "FULL_REPLACE": True}
+    def restart_and_report(self, declare, done, start_deleting):
         operations.pause("cleanup")
 
         @declare(name="clean_up", queue="cleanup")

@@ -114,7 +114,6 @@ def test_a_chunk_does_not_repeat_any_of_its_jobs(declare, on_save):
     assert (len(run_due()), waiting()) == (2, [])
 
 
-@pytest.mark.usefixtures("original_settings")
 def test_an_overridden_asave_does_not_repeat_an_async_job(declare, monkeypatch):
     @declare(unique_by=[], debounce=5)
     async def index() -> None:

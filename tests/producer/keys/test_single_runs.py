@@ -44,11 +44,6 @@ class Offer:
     starts_at: datetime
 
 
-@pytest.fixture(autouse=True)
-def _settings(settings):
-    settings.PGJOBS = {"FULL_REPLACE": True, "UNIQUE_NEXT_RUN": True}
-
-
 def drain():
     """Run all jobs, redrive a dead one, and return how many have completed."""
     for _ in range(5):

@@ -17,9 +17,7 @@ pytestmark = pytest.mark.usefixtures("tables")
 
 
 @pytest.fixture
-def approve(declare, settings):
-    settings.PGJOBS = {"FULL_REPLACE": True}
-
+def approve(declare):
     @declare(unique_by=[])
     def approve(context: JobContext) -> None:
         context.sleep("pause", 600)
@@ -80,8 +78,7 @@ def test_a_batch_forgets_an_outsider_whose_successor_is_a_member(approve):
 @pytest.mark.parametrize(
     "options", list(permutations(["after", "after_failed", "after_ended"], 2))
 )
-def test_a_dependent_of_both_jobs_keeps_both_conditions(declare, settings, options, succeeds):
-    settings.PGJOBS = {"FULL_REPLACE": True}
+def test_a_dependent_of_both_jobs_keeps_both_conditions(declare, options, succeeds):
     dependents = []
 
     @declare(unique_by=[])

@@ -291,18 +291,14 @@ class TestForAPeriod:
 
 
 @pytest.mark.parametrize("name", ["sync", "remind"])
-def test_a_bulk_insert_takes_the_keys_of_cancelled_children_with_full_replace(
-    db, request, settings, name
-):
+def test_a_bulk_insert_takes_the_keys_of_cancelled_children(db, request, name):
     job = request.getfixturevalue(name)
     jobs = [job.prepare(order) for order in (7, 8, 9)]
     enqueue_many(jobs)
     ActiveJob.objects.exclude(payload__order=8).update(meta={"workflows": [str(OTHER)]})
     request_cancellation(django, [OTHER], token="t", tenants=None)
 
-    settings.PGJOBS = {"FULL_REPLACE": False}
-    assert not job.enqueue(7).created
-    settings.PGJOBS = {"FULL_REPLACE": True}
+    assert job.enqueue(7).created
     assert [one.created for one in enqueue_many(jobs)] == [False, False, True]
 
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from django_pgjobs import JobContext
 from django_pgjobs.testing import advance, run_jobs
-from tools.recommended import RECOMMENDED
 
 
 @dataclass
@@ -14,8 +13,7 @@ class Parcel:
     order_id: int
 
 
-def test_each_tenant_holds_its_key_for_all_recommended_attempts(db, declare, settings):
-    settings.PGJOBS = dict(RECOMMENDED)
+def test_each_tenant_holds_its_key_for_all_its_attempts(db, declare):
     seen = []
 
     @declare(unique_by="parcel")

@@ -33,7 +33,7 @@ def test_only_the_next_job_of_a_group_waits_to_become_a_probe(connection):
 
 
 def test_a_limit_whose_row_was_deleted_is_stored_again(connection):
-    worker = Turns(connection, registry_of(limits=(Limit("bank", at_a_time=1),)))
+    worker = Turns(connection, registry_of(limits=(Limit("bank", concurrency=1),)))
     worker.begin()
     connection.execute("DELETE FROM limits")
     pending_job()
@@ -51,8 +51,7 @@ def test_a_superseded_retry_is_cancelled_instead_of_started(connection):
     assert select("status", "jobs_completed") == ["cancelled"]
 
 
-def test_a_retry_that_is_claimed_too_late_is_announced_as_expired(connection, settings, on_signal):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
+def test_a_retry_that_is_claimed_too_late_is_announced_as_expired(connection, on_signal):
     job = factories.failed_job(due_in=-rows.HOUR, started_at=rows.PAST, expires_at=rows.PAST)
     ActiveJob.objects.update(status="pending")
     announced = []
@@ -97,7 +96,7 @@ class TestEnlargedClaims:
     @pytest.fixture
     def worker(self, connection):
         """Return a worker whose last claim found only jobs that it had to block."""
-        worker = Turns(connection, registry_of(limits=(Limit("shop", at_a_time=9),)))
+        worker = Turns(connection, registry_of(limits=(Limit("shop", concurrency=9),)))
         factories.BreakerFactory(state="open", job_names=["pay"])
         pending_jobs(2, job_name="pay")
         assert worker.begin(2) == []

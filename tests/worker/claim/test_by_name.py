@@ -73,7 +73,7 @@ def add_many(connection, name, count):
 def full_processes(new_worker):
     """Return a function that makes a worker whose process pool has a backlog."""
     add("resize", 3)
-    return lambda **options: new_worker(**{"has_processes": True, "fair": False} | options)
+    return lambda **options: new_worker(**{"has_processes": True} | options)
 
 
 def test_a_full_pool_leaves_the_others_working_and_none_hoards(age_backlog, full_processes):
@@ -238,10 +238,9 @@ def test_a_real_worker_runs_a_job_while_all_threads_are_taken(connection):
             worker.stop()
 
 
-@pytest.mark.parametrize("options", [{"fair": False, "spare": True}, {"concurrency": 1}])
-def test_jobs_start_in_order_without_the_setting_or_with_one_thread(new_worker, options):
+def test_jobs_start_in_order_with_one_thread(new_worker):
     ids = add("backfill", 7) + add("mail")
-    worker = new_worker(**options)
+    worker = new_worker(concurrency=1)
     for _ in ids:
         worker.finish()
 

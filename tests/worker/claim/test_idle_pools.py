@@ -23,7 +23,7 @@ def mailing(stepped_worker):
     def mailing(*, limits=(), **options):
         registry = mixed_registry()
         registry.add(JobDefinition(name="resize", function=noop, pool="processes", limits=limits))
-        usual = {"prefetch": True, "fair": False, "process_concurrency": 2}
+        usual = {"prefetch": True, "process_concurrency": 2}
         worker = stepped_worker(options_of(**usual | options), registry, WorkerByName)
         worker.learn(mail=0.001)
         pending_jobs(1, job_name="mail")
@@ -94,7 +94,7 @@ def test_a_burst_does_not_go_to_the_oldest_tenant_alone(mailing):
 
 
 def test_a_burst_that_cannot_start_is_requeued_only_once(mailing):
-    limits = (Limit("api", at_a_time=1),)
+    limits = (Limit("api", concurrency=1),)
     holder = mailing(limits=limits)
     worker = mailing(limits=limits)
     pending_jobs(1, job_name="resize")

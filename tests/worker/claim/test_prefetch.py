@@ -29,7 +29,7 @@ def test_a_killed_worker_had_claimed_only_the_jobs_that_it_started(processes, tm
 
 
 def test_a_claim_is_not_enlarged_to_get_past_blocked_jobs(connection):
-    worker = Turns(connection, registry_of(at_a_time=1), prefetches=False)
+    worker = Turns(connection, registry_of(concurrency=1), prefetches=False)
     factories.pending_jobs(2)
 
     assert [len(worker.begin(room=1)) for _ in range(2)] == [1, 0]
@@ -37,7 +37,7 @@ def test_a_claim_is_not_enlarged_to_get_past_blocked_jobs(connection):
 
 
 def test_with_prefetch_an_enlarged_claim_starts_only_as_many_jobs_as_there_are_slots(connection):
-    worker = Turns(connection, registry_of(at_a_time=1))
+    worker = Turns(connection, registry_of(concurrency=1))
     factories.pending_jobs(3)
     assert [len(worker.begin(room=room)) for room in (1, 2)] == [1, 0]
     for _ in range(4):

@@ -39,7 +39,7 @@ def new_worker(stepped_worker):
     """Return a function that makes a worker with four slots."""
 
     def new_worker(registry, **options):
-        worker = stepped_worker(options_of(fair=False, **options), registry)
+        worker = stepped_worker(options_of(**options), registry)
         worker.registry = registry
         worker.database_worker.heartbeat.beat()
         return worker

@@ -77,7 +77,7 @@ def enqueue(*, is_chain=False, **using):
     [
         ({"is_chain": True}, {}, 3),
         ({"group": "one"}, {}, 4),
-        ({}, {"limits": (Limit("one", at_a_time=1),)}, 4),
+        ({}, {"limits": (Limit("one", concurrency=1),)}, 4),
     ],
     ids=["chain", "group", "limit"],
 )

@@ -61,9 +61,8 @@ def test_tenants_and_a_new_long_job_leave_a_spare_thread_to_a_password_reset(occ
     assert worker.claim() == ["mail"]
 
 
-@pytest.mark.parametrize("options", [{"spare": False}, {"fair": False}])
-def test_an_explicit_concurrency_or_the_original_defaults_add_no_thread(occupied, options):
-    worker = occupied(**options)
+def test_an_explicit_concurrency_adds_no_thread(occupied):
+    worker = occupied(spare=False)
     pending_jobs(1, job_name="export", tenant_id=2)
 
     assert worker.claim() == []

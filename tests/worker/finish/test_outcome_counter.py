@@ -12,7 +12,7 @@ import pytest
 import django_pgjobs
 from django_pgjobs import RetryBudget
 from django_pgjobs.administration.operations import close_breaker, open_breaker
-from django_pgjobs.administration.probes import probe_breaker
+from django_pgjobs.administration.operations.breakers import probe_breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker

@@ -25,7 +25,7 @@ def backlog(tables):
 @pytest.fixture
 def worker(stepped_worker, backlog):
     """Return a worker with four slots, which has sent its first heartbeat but claimed nothing."""
-    worker = stepped_worker(options_of(fair=False), registry_of())
+    worker = stepped_worker(options_of(), registry_of())
     # The heartbeat doesn't wait between its steps.
     worker.database_worker.heartbeat._listener = None
     worker.database_worker.heartbeat._stopping.set()

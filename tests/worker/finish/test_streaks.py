@@ -1,4 +1,4 @@
-"""With ISOLATE_FAILURES, slow failures open a breaker, and a long outage is probed less often."""
+"""Slow failures open a breaker, and a long outage is probed less often."""
 
 from __future__ import annotations
 
@@ -17,11 +17,6 @@ from tests import factories
 pytestmark = pytest.mark.django_db
 
 HOST = 'hosts/"a"'
-
-
-@pytest.fixture(autouse=True)
-def _opted_in(settings):
-    settings.PGJOBS = {"ISOLATE_FAILURES": True}
 
 
 @pytest.fixture
@@ -71,14 +66,6 @@ def test_failures_in_a_row_open_a_breaker_however_slowly_they_come(sender, by, n
 
     send(False, every="2 hours")
     assert opened() == {name}
-
-
-def test_without_the_setting_slow_failures_open_nothing(sender, settings):
-    settings.PGJOBS = {"ISOLATE_FAILURES": False}
-
-    sender()(False, False, False)
-
-    assert opened() == set()
 
 
 @pytest.mark.parametrize(("host", "expected"), [("a", set()), ("b", {HOST})])
@@ -134,14 +121,8 @@ def test_a_breaker_that_an_operator_closes_starts_over(sender):
     assert opened() == set()
 
 
-@pytest.mark.parametrize(
-    ("isolates", "cooldown", "expected"),
-    [(True, 1, [1, 3, 7, 10, 10]), (False, 1, [1] * 5), (True, 30, [30] * 5)],
-)
-def test_the_wait_grows_with_the_outage_up_to_a_bound(
-    sender, settings, isolates, cooldown, expected
-):
-    settings.PGJOBS = {"ISOLATE_FAILURES": isolates}
+@pytest.mark.parametrize(("cooldown", "expected"), [(1, [1, 3, 7, 10, 10]), (30, [30] * 5)])
+def test_the_wait_grows_with_the_outage_up_to_a_bound(sender, cooldown, expected):
     send = sender(cooldown=timedelta(minutes=cooldown), minimum=1)
     waits = []
 
@@ -188,13 +169,9 @@ def test_after_the_cooldown_a_backlog_that_fails_slowly_waits_as_long_as_its_str
 
 
 @pytest.mark.parametrize(
-    ("isolates", "by", "position", "rounds"),
-    [(True, (), 0, 1), (True, (), 20, 2), (False, "host", 1, 3), (True, "host", 19, 4)],
+    ("by", "position", "rounds"), [((), 0, 1), ((), 20, 2), ("host", 1, 3), ("host", 19, 4)]
 )
-def test_a_backlog_of_bad_jobs_does_not_take_every_probe(
-    declare, settings, *, isolates, by, position, rounds
-):
-    settings.PGJOBS = {"ISOLATE_FAILURES": isolates}
+def test_a_backlog_of_bad_jobs_does_not_take_every_probe(declare, by, position, rounds):
     calls = []
 
     @declare(breaker=Breaker("hosts", by=by, minimum=1), backoff="1 day")
@@ -226,16 +203,10 @@ def test_a_short_outage_after_a_long_one_ends_promptly(sender):
 
 
 @pytest.mark.parametrize(
-    ("isolates", "is_probe", "minutes", "status"),
-    [
-        (True, True, 5, "blocked"),
-        (True, True, 12, "pending"),
-        (True, False, 5, "pending"),
-        (False, True, 5, "pending"),
-    ],
+    ("is_probe", "minutes", "status"),
+    [(True, 5, "blocked"), (True, 12, "pending"), (False, 5, "pending")],
 )
-def test_a_hanging_probe_delays_the_next_one(settings, isolates, is_probe, minutes, status):
-    settings.PGJOBS = {"ISOLATE_FAILURES": isolates}
+def test_a_hanging_probe_delays_the_next_one(is_probe, minutes, status):
     running = factories.running_job(is_probe=is_probe)
     minute = timedelta(minutes=1)
     factories.BreakerFactory(

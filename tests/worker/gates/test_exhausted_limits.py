@@ -14,7 +14,7 @@ from django.contrib.auth.models import Group
 from django.urls import reverse
 
 from django_pgjobs import Breaker, Limit, LimitExhausted
-from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.models.internal import LimitUse

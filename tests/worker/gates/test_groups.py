@@ -9,7 +9,7 @@ from django.db import transaction
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.administration.rescheduling import reschedule
+from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome

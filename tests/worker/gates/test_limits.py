@@ -18,7 +18,7 @@ from tests.worker.turns import Turns, registry_of
 
 pytestmark = pytest.mark.quick
 
-ONE = {"limits": [Limit("one", at_a_time=1)]}
+ONE = {"limits": [Limit("one", concurrency=1)]}
 PAST = timedelta(seconds=1)
 
 
@@ -31,7 +31,7 @@ def held() -> dict[str | None, int]:
 
 
 def test_a_limit_holds_and_the_next_job_is_unblocked_at_once(connection):
-    worker = Turns(connection, registry_of(at_a_time=2))
+    worker = Turns(connection, registry_of(concurrency=2))
     jobs = factories.pending_jobs(4)
 
     begun = worker.begin()
@@ -66,7 +66,7 @@ def test_two_workers_share_a_limit(connect):
 
 
 def test_each_value_of_an_argument_and_each_tenant_has_the_limit_for_itself(connection):
-    limits = [Limit("customers", at_a_time=1, by="customer", per_tenant=True)]
+    limits = [Limit("customers", concurrency=1, by="customer", per_tenant=True)]
     worker = Turns(connection, registry_of(limits=limits))
     for tenant_id, customer in [(1, 7), (1, 7), (1, 8), (2, 7)]:
         factories.pending_job(tenant_id=tenant_id, payload={"customer": customer})
@@ -76,7 +76,7 @@ def test_each_value_of_an_argument_and_each_tenant_has_the_limit_for_itself(conn
 
 
 def test_a_job_takes_as_much_as_its_argument_says_and_never_more_than_there_is(connection):
-    limits = [Limit("tokens", at_a_time=10, cost="tokens")]
+    limits = [Limit("tokens", concurrency=10, cost="tokens")]
     worker = Turns(connection, registry_of(limits=limits))
     jobs = [factories.pending_job(payload={"tokens": tokens}) for tokens in (4, 7, 5, 99)]
 
@@ -93,7 +93,7 @@ def test_a_job_takes_as_much_as_its_argument_says_and_never_more_than_there_is(c
 
 def test_a_job_is_not_unblocked_for_less_room_than_it_needs(connection):
     """Else it would be claimed and refused again and again."""
-    worker = Turns(connection, registry_of(limits=[Limit("x", at_a_time=4, cost="cost")]))
+    worker = Turns(connection, registry_of(limits=[Limit("x", concurrency=4, cost="cost")]))
     for cost in (2, 2, 4):
         factories.pending_job(payload={"cost": cost})
     first, second = worker.begin()
@@ -104,7 +104,7 @@ def test_a_job_is_not_unblocked_for_less_room_than_it_needs(connection):
     assert held() == {}
 
 
-@pytest.mark.parametrize("bound", ["at_a_time", "per_hour"])
+@pytest.mark.parametrize("bound", ["concurrency", "per_hour"])
 def test_a_limit_holds_before_its_first_use(connection, bound):
     """A sum of no rows is null, which must not pass for no bound."""
     factories.pending_jobs(3)
@@ -113,7 +113,7 @@ def test_a_limit_holds_before_its_first_use(connection, bound):
 
 
 def test_a_job_gets_all_its_limits_or_none(connection):
-    wide, narrow = Limit("wide", at_a_time=2), Limit("narrow", at_a_time=1)
+    wide, narrow = Limit("wide", concurrency=2), Limit("narrow", concurrency=1)
     worker = Turns(connection, registry_of(limits=[wide, narrow]))
     factories.pending_jobs(2)
 
@@ -126,8 +126,8 @@ def test_a_job_gets_all_its_limits_or_none(connection):
 
 def test_an_unblocked_job_that_cannot_start_unblocks_the_next(connection):
     """Else a line would stand still beside a limit that has room."""
-    registry = registry_of(limits=[Limit("shared", at_a_time=1)])
-    both = registry_of(limits=[Limit("shared", at_a_time=1), Limit("closed", at_a_time=0)])
+    registry = registry_of(limits=[Limit("shared", concurrency=1)])
+    both = registry_of(limits=[Limit("shared", concurrency=1), Limit("closed", concurrency=0)])
     worker, other = Turns(connection, registry), Turns(connection, both, "worker-b")
     factories.pending_jobs(3)
     begun = worker.begin()
@@ -321,7 +321,7 @@ class TestOperators:
             other.execute("UPDATE limits SET at_a_time_override = 1")
 
             assert (
-                len(Turns(connection, registry_of(limits=[Limit("one", at_a_time=2)])).begin())
+                len(Turns(connection, registry_of(limits=[Limit("one", concurrency=2)])).begin())
                 == 1
             )
 
@@ -330,7 +330,7 @@ class TestMissingRows:
     """A limit holds from its first job on, also when its row could not be written at once."""
 
     def test_a_new_limit_holds_while_the_row_of_another_is_locked(self, connect):
-        old, new = Limit("old", at_a_time=9), Limit("new", at_a_time=1)
+        old, new = Limit("old", concurrency=9), Limit("new", concurrency=1)
         factories.LimitFactory(name="old", at_a_time=9)
         factories.pending_jobs(3)
         connection = connect(options="-c lock_timeout=50ms")
@@ -498,7 +498,7 @@ def test_a_job_whose_lease_is_lost_does_not_start(connection):
 
 @pytest.mark.parametrize("payload", [{}, {"customer": None}, []])
 def test_odd_arguments_delay_no_other_job(connection, payload):
-    limits = [Limit("customers", at_a_time=1, by="customer", cost="customer")]
+    limits = [Limit("customers", concurrency=1, by="customer", cost="customer")]
     worker = Turns(connection, registry_of(limits=limits))
     factories.pending_job(payload=payload)
 
@@ -507,7 +507,7 @@ def test_odd_arguments_delay_no_other_job(connection, payload):
 
 @pytest.mark.slow
 def test_many_blocked_jobs_do_not_delay_one_that_can_start(connection):
-    worker = Turns(connection, registry_of(at_a_time=0))
+    worker = Turns(connection, registry_of(concurrency=0))
     factories.pending_jobs(100)
     free = factories.pending_job(job_name="tests.other")
 

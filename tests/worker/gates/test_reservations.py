@@ -12,7 +12,7 @@ from django_pgjobs.models.internal import Reservation
 from django_pgjobs.testing import advance
 from tests.worker.turns import Turns
 
-A, B = Limit("a", at_a_time=1), Limit("b", at_a_time=1)
+A, B = Limit("a", concurrency=1), Limit("b", concurrency=1)
 
 
 class Contest:

@@ -37,7 +37,7 @@ def test_the_timer_of_a_rate_limit_ends_with_its_line(connection):
 
 
 def test_a_freed_permit_goes_to_the_next_tenant(connection):
-    worker = Turns(connection, registry_of(limits=(Limit("bank", at_a_time=1),)))
+    worker = Turns(connection, registry_of(limits=(Limit("bank", concurrency=1),)))
     factories.pending_job(tenant_id=1)
     (running,) = worker.begin()
     _, other = (rows.blocked_job("limit bank", tenant_id=tenant) for tenant in (1, 2))
@@ -48,7 +48,7 @@ def test_a_freed_permit_goes_to_the_next_tenant(connection):
 
 
 def test_only_a_known_job_is_freed_from_a_limit_that_it_no_longer_has(connection):
-    limit = Limit("bank", at_a_time=1, per_tenant=True)
+    limit = Limit("bank", concurrency=1, per_tenant=True)
     stray = rows.blocked_job("limit former")
     rows.blocked_job(limit.gate_of(7, {}), tenant_id=7)
     rows.blocked_job("limit shop", job_name="unknown")
@@ -82,7 +82,7 @@ def test_a_sweep_counts_the_jobs_of_every_page_and_queue(connection, monkeypatch
 def test_the_scan_for_removed_limits_goes_through_all_gates_and_starts_over(db, monkeypatch):
     monkeypatch.setattr("django_pgjobs.worker.unblocker._STRAY_LINES", 1)
     monkeypatch.setattr("django_pgjobs.worker.unblocker.monotonic", lambda: inf)
-    finder = StrayFinder(registry_of(limits=[Limit(name, at_a_time=1) for name in "bc"]))
+    finder = StrayFinder(registry_of(limits=[Limit(name, concurrency=1) for name in "bc"]))
     rows.blocked_job("limit c")
     strays = []
 

@@ -33,8 +33,8 @@ def test_commands_have_their_own_slots_unless_the_processes_are_limited(
     stepped_worker, settings, monkeypatch, *, cpus, setting, flag, expected
 ):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: range(cpus), raising=False)
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True, "PROCESS_CONCURRENCY": setting}
-    options = options_of(fair=False, process_concurrency=flag)
+    settings.PGJOBS = {"PROCESS_CONCURRENCY": setting}
+    options = options_of(process_concurrency=flag)
     pending_jobs(2, job_name="plain")
     pending_jobs(8, job_name="command")
     worker = stepped_worker(options, registry_of(plain, command, pool="processes"))
@@ -44,12 +44,9 @@ def test_commands_have_their_own_slots_unless_the_processes_are_limited(
     assert Counter(attempt.job.job_name for attempt in worker.calls) == expected
 
 
-@pytest.mark.parametrize(
-    ("is_isolated", "size", "more"), [(True, None, 4), (True, 2, 2), (False, None, 0)]
-)
-def test_each_command_may_need_a_connection(settings, monkeypatch, is_isolated, size, more):
+@pytest.mark.parametrize(("size", "more"), [(None, 4), (2, 2)])
+def test_each_command_may_need_a_connection(monkeypatch, size, more):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0}, raising=False)
-    settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
     options = options_of(process_concurrency=size)
     usual = connections_needed(options, registry_of(plain), maintains=False)
 
@@ -65,7 +62,7 @@ from django.core.signals import request_started
 
 settings.configure(
     DATABASES={"default": {"ENGINE": "django.db.backends.postgresql"}},
-    PGJOBS={"ISOLATE_COMMANDS": True, "PROCESS_CONCURRENCY": json.loads(sys.argv[2])},
+    PGJOBS={"PROCESS_CONCURRENCY": json.loads(sys.argv[2])},
 )
 from django_pgjobs.embedded import run_worker_here
 

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def enqueue(processes):
-    settings = {"JOB_MODULES": ["tests.worker.isolated"], "ISOLATE_COMMANDS": True}
+    settings = {"JOB_MODULES": ["tests.worker.isolated"]}
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings)
     return lambda name: get_job(processes.value("SELECT pgjobs_enqueue(%s)", name))
 

@@ -229,9 +229,7 @@ def test_a_chunk_behind_a_slow_handler_is_removed_as_a_whole(pools):
 
 
 @pytest.mark.parametrize("pool", ["threads", "async"])
-def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool):
     chunk = pools.start(pool)
     pools.group.submit([waiting := new_attempt(job_name="unknown", pool=pool)])
 
@@ -244,9 +242,7 @@ def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool
     wait_until(lambda: waiting.has_ended, "the next job gets the slot")
 
 
-def test_the_job_that_blocks_the_loop_times_out_and_stops_the_worker(pools, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+def test_the_job_that_blocks_the_loop_times_out_and_stops_the_worker(pools):
     attempt, _ = pools.start("async")
     stopped = threading.Event()
 

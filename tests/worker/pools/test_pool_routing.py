@@ -53,9 +53,7 @@ def test_a_queue_has_the_pools_of_its_jobs(queue, expected):
 
 
 @pytest.mark.parametrize(("default", "pools"), [("threads", {"processes"}), ("processes", set())])
-def test_processes_are_occasional_if_only_commands_use_them(settings, default, pools):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
-
+def test_processes_are_occasional_if_only_commands_use_them(default, pools):
     assert Routing(registry_of(plain, command), default, POOLS).command_only_pools() == pools
 
 

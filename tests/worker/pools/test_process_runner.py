@@ -276,9 +276,7 @@ def test_suspects_share_a_new_process_and_only_its_first_job_can_be_a_poison_pil
     assert "SIGKILL" in crashes[0].error_message
 
 
-def test_a_scheduled_command_has_a_process_to_itself(slot, settings):
-    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
-
+def test_a_scheduled_command_has_a_process_to_itself(slot):
     pids = {slot.run(attempt_of(name)).result for name in ("get_pid", "command", "get_pid")}
 
     assert len(pids) == 3

@@ -173,12 +173,11 @@ def test_a_handler_knows_how_much_time_it_has_left(run):
     assert 0 < float(outcome.result) <= 60
 
 
-@pytest.mark.usefixtures("original_settings")
 def test_without_a_timeout_there_is_no_time_left(run):
     def handler(context):
         return [context.time_left, context.is_cancelled, context.is_stopping]
 
-    assert run(handler).result == "[null,false,false]"
+    assert run(handler, timeout=False).result == "[null,false,false]"
 
 
 def test_a_handler_that_runs_too_long_times_out(run):

@@ -142,9 +142,7 @@ class TestChunks:
 
         assert names_of(call(plain, *chunk)) == ["released"] * 2
 
-    def test_a_failure_follows_the_policy_for_every_job(self, call, settings):
-        settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+    def test_a_failure_follows_the_policy_for_every_job(self, call):
         def handler(jobs):
             raise ValueError
 
@@ -153,8 +151,7 @@ class TestChunks:
         assert [one.may_retry for one in endings] == [False, False]
 
     @pytest.mark.parametrize(("timeout", "is_extended"), [(None, True), ("1 h", False)])
-    def test_any_progress_extends_the_default_timeout(self, call, settings, timeout, is_extended):
-        settings.PGJOBS = {"DEFAULT_TIMEOUT": 3600, "PROGRESS_EXTENDS_TIMEOUT": True}
+    def test_any_progress_extends_the_default_timeout(self, call, timeout, is_extended):
         chunk = chunk_of({}, {})
 
         def handler(jobs):
@@ -191,9 +188,7 @@ class TestChunks:
     @pytest.mark.parametrize(
         ("size", "done", "failed"), [(1, 0, 0), (2, 2, 0), (2, 1, 1), (2, 0, 2)]
     )
-    def test_an_exit_is_final_for_the_jobs_that_it_skips(self, call, settings, size, done, failed):
-        settings.PGJOBS = {"EXACT_OUTCOMES": True}
-
+    def test_an_exit_is_final_for_the_jobs_that_it_skips(self, call, size, done, failed):
         def handler(jobs):
             for job in jobs[:done]:
                 job.complete()
@@ -232,9 +227,7 @@ class TestLateEndings:
         assert names_of(call(handler, timeout="1 h")) == [outcome]
 
     @pytest.mark.parametrize(("timeout", "is_named"), [(None, True), ("1 h", False)])
-    def test_the_error_names_the_setting_that_applies(self, call, settings, timeout, is_named):
-        settings.PGJOBS = {"DEFAULT_TIMEOUT": 3600}
-
+    def test_the_error_names_the_setting_that_applies(self, call, timeout, is_named):
         (ending,) = call(pass_timeout, timeout=timeout)
 
         assert ("DEFAULT_TIMEOUT" in ending.error_message) is is_named

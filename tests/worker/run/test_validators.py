@@ -71,7 +71,7 @@ def test_a_validator_may_query_on_every_async_path(db, declare, settings, monkey
 
 @pytest.mark.parametrize("source", ["schedule", "upcast"])
 def test_a_validator_may_query_when_the_worker_converts_plain_data(
-    db, declare, settings, monkeypatch, source
+    db, declare, monkeypatch, source
 ):
     monkeypatch.setattr(Signup, "validate", lambda self: ActiveJob.objects.exists())
     data = {"signup": {"name": "ann"}}
@@ -87,7 +87,6 @@ def test_a_validator_may_query_when_the_worker_converts_plain_data(
     else:
         register.enqueue(None)
         ActiveJob.objects.update(payload={}, payload_version=1)
-    settings.PGJOBS = {"EXACT_TYPES": True}
 
     assert [run.result for run in run_jobs()] == ["ann"]
 
@@ -124,9 +123,8 @@ def register(declare):
 @pytest.mark.slow
 @pytest.mark.parametrize("max_attempts", [1, 3])
 def test_a_rejected_argument_ends_its_job_after_25_free_retries(
-    db, register, settings, monkeypatch, max_attempts
+    db, register, monkeypatch, max_attempts
 ):
-    settings.PGJOBS = {"EXACT_TYPES": True}
     grouped = register.using(group="signups", max_attempts=max_attempts)
     job = grouped.enqueue(Signup("ann"))
     following = grouped.enqueue()
@@ -146,21 +144,7 @@ def test_a_rejected_argument_ends_its_job_after_25_free_retries(
     assert get_job(job.id).status == "completed"
 
 
-def test_without_exact_types_it_waits_on_with_one_warning(
-    db, register, settings, monkeypatch, caplog
-):
-    settings.PGJOBS = {"EXACT_TYPES": False}
-    register.enqueue(Signup("ann"))
-    ActiveJob.objects.update(meta={"outages": {"unbuilt": 24}})
-    monkeypatch.setattr(Signup, "validate", reject)
-    claim_again(4)
-
-    assert ActiveJob.objects.get().attempt == 0
-    assert caplog.text.count("EXACT_TYPES") == 1
-
-
-def test_a_renamed_parameter_waits_without_limit(db, register, settings):
-    settings.PGJOBS = {"EXACT_TYPES": True}
+def test_a_renamed_parameter_waits_without_limit(db, register):
     register.enqueue()
     ActiveJob.objects.update(payload={"old": 1}, meta={"outages": {"unbuilt": 25}})
     claim_again(2)

@@ -42,8 +42,7 @@ class Index:
 
 
 @pytest.fixture
-def index(settings):
-    settings.PGJOBS = {"ISOLATE_FAILURES": True}
+def index():
     return Index()
 
 
@@ -119,13 +118,9 @@ def test_an_async_handlers_chunk_is_split(enqueue, index):
     assert (dead(), index.accepted) == ({7}, [6])
 
 
-@pytest.mark.parametrize(("isolates", "attempts"), [(False, 2), (True, 1)])
-def test_a_split_needs_the_setting_and_a_second_attempt(
-    enqueue, index, settings, isolates, attempts
-):
-    settings.PGJOBS = {"ISOLATE_FAILURES": isolates}
+def test_a_split_needs_a_second_attempt(enqueue, index):
     index.error = ValidationError
-    enqueue(max_attempts=attempts)
+    enqueue(max_attempts=1)
 
     work()
 
@@ -247,9 +242,10 @@ def test_snoozed_jobs_share_a_call_again(enqueue, index):
 @pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_a_worker_retries_the_rest_together_despite_a_random_backoff(
-    worker, enqueue, index, settings
+    worker,
+    enqueue,
+    index,
 ):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": True}
     index.bad = set(ALL)
     enqueue(backoff=Backoff(base="300 days", cap="300 days"))
     failed = ActiveJob.objects.filter(status="failed")

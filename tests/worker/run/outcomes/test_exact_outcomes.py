@@ -1,4 +1,4 @@
-"""With EXACT_OUTCOMES, the recorded outcome is what happened."""
+"""The recorded outcome is what happened."""
 
 from __future__ import annotations
 
@@ -25,9 +25,7 @@ from tests.worker.event_loop import make_loop
 __all__ = ["make_loop"]
 
 
-@pytest.fixture(autouse=True)
-def _exact(db, settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+pytestmark = pytest.mark.django_db
 
 
 def run(declared):
@@ -60,11 +58,6 @@ class TestExit:
             sys.exit(code)
 
         assert run(command).status == run(acommand).status == status
-
-    def test_it_fails_without_the_setting(self, declare, settings):
-        settings.PGJOBS = {"EXACT_OUTCOMES": False}
-
-        assert run(declare(write_and_exit)).status == "failed"
 
     @pytest.mark.parametrize("name", ["django_pgjobs.mail.test", "django_pgjobs.outbox.test"])
     def test_it_does_not_prove_a_delivery(self, name):

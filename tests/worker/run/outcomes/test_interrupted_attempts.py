@@ -79,29 +79,12 @@ def test_a_shutdown_requeues_only_the_jobs_of_a_chunk_that_have_no_outcome():
 
 
 @pytest.mark.parametrize(
-    ("function", "chunk", "outcome"),
-    [(plain, None, "completed"), (with_context, None, "released"), (chunked, 2, "released")],
-)
-def test_an_isolated_worker_requeues_a_job_that_may_have_returned_early(
-    settings, function, chunk, outcome
-):
-    settings.PGJOBS = {"EXACT_OUTCOMES": False}
-    attempt = started(function, chunk)
-    tell_to_stop(attempt.context, StopReason.ISOLATED)
-
-    decide(attempt, build_success(attempt, None))
-
-    assert attempt.outcome.outcome == outcome
-
-
-@pytest.mark.parametrize(
     ("function", "chunk"), [(plain, None), (with_context, None), (chunked, 2)]
 )
 @pytest.mark.parametrize(("has_looked", "outcome"), [(False, "completed"), (True, "released")])
-def test_with_exact_outcomes_only_a_handler_that_saw_the_stop_may_have_returned_early(
-    settings, function, chunk, has_looked, outcome
+def test_only_a_handler_that_saw_the_stop_may_have_returned_early(
+    function, chunk, has_looked, outcome
 ):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
     attempt = started(function, chunk)
     tell_to_stop(attempt.context, StopReason.ISOLATED)
     if has_looked:
@@ -112,8 +95,7 @@ def test_with_exact_outcomes_only_a_handler_that_saw_the_stop_may_have_returned_
     assert attempt.outcome.outcome == outcome
 
 
-def test_a_chunk_whose_handler_saw_the_stop_of_one_job_is_requeued_as_a_whole(settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+def test_a_chunk_whose_handler_saw_the_stop_of_one_job_is_requeued_as_a_whole():
     chunk = chunk_of({}, {})
     for attempt in chunk:
         tell_to_stop(attempt.context, StopReason.ISOLATED)
@@ -125,8 +107,7 @@ def test_a_chunk_whose_handler_saw_the_stop_of_one_job_is_requeued_as_a_whole(se
     assert [one.outcome.outcome for one in chunk] == ["released", "released"]
 
 
-def test_the_committed_receipt_of_an_atomic_job_stands_in_an_isolated_worker(settings):
-    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+def test_the_committed_receipt_of_an_atomic_job_stands_in_an_isolated_worker():
     attempt = started()
     attempt.definition = JobDefinition(name="tests.job", function=plain, atomic=True)
     tell_to_stop(attempt.context, StopReason.ISOLATED)
@@ -358,7 +339,7 @@ def test_a_refused_event_counts_for_a_breaker_only_in_an_outage(is_outage):
 @pytest.mark.parametrize(
     ("error", "is_kept"), [(JobTimeout(), True), (Snooze(1), False), (Cancel(), False)]
 )
-def test_only_a_failure_keeps_the_log_by_default(error, is_kept):
+def test_a_log_that_is_for_failures_is_kept_only_by_a_failure(error, is_kept):
     attempt, log = started(), AttemptLog("failed")
     log.add("Resizing.")
     set_captured_log(attempt.context, log)
@@ -428,12 +409,8 @@ def test_a_crash_before_the_start_spares_a_run_once_job():
     assert attempt.outcome.has_started is None
 
 
-@pytest.mark.parametrize(
-    ("is_exact", "is_late", "outcome"),
-    [(True, False, "completed"), (True, True, "cancelled"), (False, False, "cancelled")],
-)
-def test_only_finished_work_overrides_a_cancellation(heard, settings, is_exact, is_late, outcome):
-    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact}
+@pytest.mark.parametrize(("is_late", "outcome"), [(False, "completed"), (True, "cancelled")])
+def test_only_finished_work_overrides_a_cancellation(heard, is_late, outcome):
     attempt = started()
     attempt.context._is_cut_short = is_late
     tell_to_stop(attempt.context, StopReason.CANCELLED)
@@ -471,8 +448,7 @@ class TestTasksOfOtherFrameworks:
         return attempt
 
     @pytest.mark.parametrize("reason", [StopReason.CANCELLED, StopReason.ISOLATED])
-    def test_a_success_stands(self, task, heard, settings, reason):
-        settings.PGJOBS = {"EXACT_OUTCOMES": False}
+    def test_a_success_stands(self, task, heard, reason):
         tell_to_stop(task.context, reason)
 
         decide(task, build_success(task, None))
@@ -485,7 +461,5 @@ class TestTasksOfOtherFrameworks:
 
         assert classify(task, ProcessDied("Terminated.", exit_code=-15)).outcome == "failed"
 
-    def test_an_exit_is_no_success(self, task, settings):
-        settings.PGJOBS = {"EXACT_OUTCOMES": True}
-
+    def test_an_exit_is_no_success(self, task):
         assert not is_success([task], SystemExit(0))

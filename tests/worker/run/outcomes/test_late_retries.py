@@ -1,4 +1,4 @@
-"""With RETRY_AFTER_EXPIRY off, a job doesn't start over after its expiry."""
+"""A job doesn't start over after its expiry."""
 
 from __future__ import annotations
 
@@ -26,10 +26,7 @@ from tests.store import calls
 
 DAY = timedelta(days=1)
 
-
-@pytest.fixture(autouse=True)
-def _strict(db, settings):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
+pytestmark = pytest.mark.django_db
 
 
 def refuse():
@@ -195,11 +192,9 @@ def test_sql_takes_the_key_of_an_expired_retry_unless_it_runs(connection, is_run
     assert (found.fetchone() == (job.id,)) == is_running
 
 
-@pytest.mark.parametrize("may_retry", [False, True])
-def test_a_retry_is_not_rescheduled_past_its_expiry(settings, connection, may_retry):
-    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": may_retry}
+def test_a_retry_is_not_rescheduled_past_its_expiry(connection):
     job = fail_once.using(expires=DAY).enqueue()
     run_jobs(raise_errors=False)
 
-    assert bool(find_expiring_jobs(connection, [job.id], at="infinity")) != may_retry
-    assert bool(operations.reschedule([job.id], delay=2 * DAY).rescheduled) == may_retry
+    assert find_expiring_jobs(connection, [job.id], at="infinity")
+    assert not operations.reschedule([job.id], delay=2 * DAY).rescheduled

@@ -23,9 +23,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("make", "status"), CASES, ids=[repr(make()) for make, _ in CASES])
-def test_returning_is_like_raising(declare, db, make, status, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
-
+def test_returning_is_like_raising(declare, db, make, status):
     @declare(backoff=HOUR, atomic=True)
     def atomic():
         Group.objects.create(name="undone")
