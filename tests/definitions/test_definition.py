@@ -442,13 +442,13 @@ def test_upcast_gets_only_older_versions(version, left):
     assert definition.upcasted({"left": "stored"}, version) == {"left": left}
 
 
-def test_upcast_turns_no_plain_value_into_an_object():
+def test_upcast_turns_plain_data_into_the_annotated_object():
     def draw(start: Point, end: Point, width: int): ...
 
     definition = define(draw, payload_version=2, upcast=lambda old, version: old | {"width": 1})
     stored = {"start": Typed({"x": 1}), "end": {"x": 2}}
 
-    assert definition.upcasted(stored, 1) == stored | {"width": 1}
+    assert definition.upcasted(stored, 1) == stored | {"end": Typed({"x": 2}), "width": 1}
 
 
 def test_a_field_that_a_dataclass_lacks_is_rejected():

@@ -69,7 +69,7 @@ def test_a_requeue_or_snooze_is_a_retry_only_after_an_error():
     assert sorted(expiry.expire_retries(connection, limit=10)) == ids(retries)
 
 
-def test_an_event_past_its_maximum_age_ends_without_a_mark():
+def test_a_late_event_is_dead_and_a_late_retry_is_cancelled():
     retry = overdue_job("failed")
     event = overdue_job("failed", meta={"data": {"pgjobs_max_age": 60}})
     overdue_job(meta={"data": {"pgjobs_max_age": "soon"}})
@@ -77,8 +77,8 @@ def test_an_event_past_its_maximum_age_ends_without_a_mark():
     for events in (False, True):
         expiry.expire_retries(connection, limit=10, events=events)
 
-    assert select("id", "jobs_active", "meta IS NULL") == [retry.id]
-    assert select("id, status", "jobs_completed") == [(event.id, "dead")]
+    ended = dict(select("id, status", "jobs_completed"))
+    assert ended == {retry.id: "cancelled", event.id: "dead"}
 
 
 def test_only_a_waiting_retry_is_marked_and_it_keeps_its_meta():

@@ -100,7 +100,8 @@ def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare):
     async def index(jobs: list[ChunkedJob]) -> None:
         if jobs[0].attempt == 1:
             jobs[0].complete()
-            raise ConnectionError
+            # An error with a delay of its own doesn't split the chunk.
+            raise Retry(delay="30s")
 
     for number in range(3):
         index.enqueue(number=number)
@@ -114,7 +115,7 @@ def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare):
 
 
 def test_a_timeout_applies_to_the_whole_call(declare):
-    @declare(chunk=10, timeout=timedelta(milliseconds=50))
+    @declare(chunk=10, max_attempts=1, timeout=timedelta(milliseconds=50))
     def index(jobs: list[ChunkedJob]) -> None:
         while True:
             pass

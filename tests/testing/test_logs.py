@@ -127,7 +127,7 @@ def test_a_log_of_long_entries_has_a_bound_too(declare):
 
 
 def test_the_jobs_of_a_chunk_share_their_log(declare):
-    @declare(chunk=5)
+    @declare(chunk=5, max_attempts=1)
     def count(jobs: list[ChunkedJob]) -> None:
         logger.warning("%s jobs", len(jobs))
         raise ConnectionError

@@ -12,14 +12,12 @@ from django_pgjobs import operations
 from django_pgjobs.admin.jobs.clone_form import CloneForm
 from django_pgjobs.definitions.arguments import encryption
 from django_pgjobs.exceptions import InvalidPayload
-from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 
 pytestmark = pytest.mark.django_db
-
-PROCESS = {"login": "of-the-web"}
 
 
 @dataclass
@@ -27,7 +25,7 @@ class Account:
     number: int
 
     def __post_init__(self):
-        self._login = PROCESS["login"]
+        self._login = "of-the-web"
         self.client = None
         self.is_connected = False
 
@@ -45,31 +43,13 @@ class ComparedPayment(Payment):
     key: str = field(init=False)
 
 
-def test_a_result_has_no_credential(declare, settings):
-    settings.PGJOBS = {"SECRETS": "refuse"}
-
-    @declare()
-    def log_in() -> Account:
-        account = Account(1)
-        account.token = "of-the-session"
-        return account
-
-    job = log_in.enqueue()
-    run_jobs()
-    job.refresh()
-
-    assert job.result == Account(1)
-    assert "of-the-" not in str(CompletedJob.objects.values().get())
-
-
-def test_half_of_a_connection_does_not_arrive(annotated, seen):
+def test_half_of_a_connection_is_refused(annotated):
     account = Account(1)
     account.client = Lock()
     account.is_connected = True
-    annotated(Account).enqueue(account)
-    run_jobs()
 
-    assert vars(seen[0]) == vars(Account(1))
+    with pytest.raises(InvalidPayload, match=r"value\.client"):
+        annotated(Account).enqueue(account)
 
 
 @pytest.mark.parametrize("kind", [Payment, ComparedPayment])

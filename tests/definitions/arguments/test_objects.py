@@ -262,11 +262,11 @@ def test_what_cannot_travel_is_refused(annotated, value, name):
         job.enqueue(value)
 
 
-def test_a_columns_text_becomes_a_member(annotated, seen):
+def test_a_columns_text_stays_text(annotated, seen):
     annotated(Mixed).enqueue(Mixed(plan="PAID"))
     run_jobs()
 
-    assert seen[0].plan is Plan.PAID
+    assert describe(seen[0].plan) == describe("PAID")
 
 
 @dataclass

@@ -121,8 +121,8 @@ def test_the_handler_and_the_test_helpers_get_the_objects(take, seen, storage):
         (Line, {"$typed": {"name": "a"}}, {"$typed": {"name": "a"}}),
         (Size, "large", "large"),
         (Size, 7, 7),
-        (Tone, Tone.WARM, "warm"),
-        (Plan, Plan.FREE, "free"),
+        (Tone, "warm", "warm"),
+        (Plan, "free", "free"),
         ("Unimported", {"name": "a"}, {"name": "a"}),
     ],
 )
@@ -324,15 +324,16 @@ def test_an_async_child_of_a_workflow(declare, seen):
 
 
 def test_schedules(take, storage, admin_client):
-    schedule(take, cron="@daily", arguments=ALL)
+    arguments = ALL | {"order": ORDER.model_copy(update={"id": UUID(int=7)})}
+    schedule(take, cron="@daily", arguments=arguments)
     synchronize(registry)
     assert not compare(registry).changed
-    operations.put_schedule(take, name="mine", cron="@daily", arguments=ALL)
+    operations.put_schedule(take, name="mine", cron="@daily", arguments=arguments)
     change_schedule(admin_client, CronSchedule.objects.get(name="mine"), priority=3)
     for name in ("tests.take", "mine"):
         call_command("pgjobs_schedules", name, "--run")
 
-    assert enqueued(take) == [ALL, ALL]
+    assert enqueued(take) == [arguments, arguments]
 
 
 def test_clones(take, storage):
@@ -349,14 +350,14 @@ def test_clones(take, storage):
     assert "unitPrice" in str(CloneForm(row, data | {"arg-order": "{}"}).errors)
 
 
-def test_the_command_asks_for_an_object_with_the_tag(take):
+def test_the_command_builds_an_object_with_or_without_the_tag(take):
     call_command("pgjobs_enqueue", "tests.take", "size=large")
     call_command("pgjobs_enqueue", "tests.take", 'size={"$typed": "large"}')
     call_command("pgjobs_enqueue", "tests.take", '{"lines": {"$typed": [{"name": "a"}]}}')
     with pytest.raises(CommandError, match="not a valid Size"):
         call_command("pgjobs_enqueue", "tests.take", '{"size": {"$typed": "huge"}}')
 
-    assert enqueued(take) == [{"size": "large"}, {"size": Size.LARGE}, {"lines": [Line("a")]}]
+    assert enqueued(take) == [{"size": Size.LARGE}, {"size": Size.LARGE}, {"lines": [Line("a")]}]
 
 
 def test_the_admin_finds_and_shows_the_data(annotated, admin_client):

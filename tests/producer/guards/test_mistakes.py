@@ -71,8 +71,8 @@ def test_a_call_from_async_code_names_its_alternative(db, call, fix):
 def test_a_job_that_absorbs_its_own_next_run_warns(db, declare, caplog, *, period, is_bulk):
     @declare(unique_by=[], unique_for=period)
     def poll():
-        later = poll.using(delay="1h")
-        enqueue_many([later.prepare()] * 2) if is_bulk else later.enqueue()
+        again = poll.using(delay="1h") if period else poll
+        enqueue_many([again.prepare()] * 2) if is_bulk else again.enqueue()
 
     job = poll.enqueue()
     run_jobs()

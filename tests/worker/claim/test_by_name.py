@@ -80,7 +80,7 @@ def test_a_full_pool_leaves_the_others_working_and_none_hoards(age_backlog, full
     worker = full_processes()
     ids = add("mail") + add("backfill")
     age_backlog()
-    ids += add("mail", 2) + add("backfill", 3)
+    ids += add("mail") + add("backfill", 4)
     worker.claim()
 
     assert [job.id for job in worker.started[1:]] == ids[:4]

@@ -58,7 +58,7 @@ class Pools:
         self.group = factory.build_pools(loads, needs)
         self.watch = self.group._watch
 
-    def start(self, pool, *, is_async=False):
+    def start(self, pool, *, is_async=False, **fields):
         """Return a chunk of two attempts whose handler is running."""
 
         def stubborn():
@@ -85,7 +85,7 @@ class Pools:
         self.registry.add(
             JobDefinition(name="tests.job", function=function, chunk=2, timeout=False)
         )
-        chunk = chunk_of(*[{"pool": pool, "stopping": self.stopping}] * 2)
+        chunk = chunk_of(*[{"pool": pool, "stopping": self.stopping, **fields}] * 2)
         skip_shared_search(chunk[0].context)
         self.group.submit(chunk[:1])
         assert self.started.wait(PATIENCE)
@@ -230,7 +230,7 @@ def test_a_chunk_behind_a_slow_handler_is_removed_as_a_whole(pools):
 
 @pytest.mark.parametrize("pool", ["threads", "async"])
 def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool):
-    chunk = pools.start(pool)
+    chunk = pools.start(pool, max_attempts=1)
     pools.group.submit([waiting := new_attempt(job_name="unknown", pool=pool)])
 
     StuckHandlers(pools.group._pools, bool, bool).abandon(chunk[0])
@@ -243,7 +243,7 @@ def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool
 
 
 def test_the_job_that_blocks_the_loop_times_out_and_stops_the_worker(pools):
-    attempt, _ = pools.start("async")
+    attempt, _ = pools.start("async", max_attempts=1)
     stopped = threading.Event()
 
     StuckHandlers(pools.group._pools, bool, stopped.set).note_stuck_loop(attempt)

@@ -38,11 +38,14 @@ def test_returning_is_like_raising(declare, db, make, status):
         context.step("a", make)
 
     @declare(backoff=HOUR, chunk=2)
-    def chunk(jobs):
+    def member(jobs):
         jobs[0].complete(make())
+
+    @declare(backoff=HOUR, chunk=2)
+    def chunk(jobs):
         return make()
 
-    jobs = [one.enqueue() for one in (atomic, coroutine, workflow, chunk, chunk)]
+    jobs = [one.enqueue() for one in (atomic, coroutine, workflow, member, chunk)]
     run_jobs(raise_errors=False)
 
     assert [get_job(one.id).status for one in jobs] == [status] * 5
