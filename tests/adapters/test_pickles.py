@@ -86,12 +86,10 @@ def test_a_pickled_erasure_keeps_what_was_set(done):
 
 
 @pytest.mark.parametrize(("name", "value"), [("fault", "site"), ("error_classes", "a.Down")])
-def test_a_filter_names_a_newer_condition_so_that_no_release_drops_it(name, value):
+def test_a_pickled_filter_keeps_its_conditions(name, value):
     narrow = UnsuccessfulFilter(tenant=7, **{name: value})
 
     assert reloaded(narrow) == narrow
-    assert name.encode() in pickle.dumps(narrow)
-    assert name.encode() not in pickle.dumps(UnsuccessfulFilter(tenant=7))
 
 
 def test_a_prepared_job_is_pickled_without_its_unset_fields():

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pickle
 from base64 import urlsafe_b64encode
 from uuid import UUID
 
@@ -237,12 +236,6 @@ def test_an_erasure_removes_a_whole_key_and_no_work(capsys, text, is_erased):
     fire()
     rows = [*ActiveJob.objects.all(), CompletedJob.objects.get()]
     assert ["ann-shop" not in str(row.meta) for row in rows] == [is_erased] * 3
-
-
-def test_an_earlier_release_can_load_pickled_options():
-    request = noop.using(tenant=ORG)
-
-    assert b"HashedTenant" not in pickle.dumps([request.options, request.prepare()])
 
 
 def test_an_operation_gets_the_current_tenant_only_with_none(settings):

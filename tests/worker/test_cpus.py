@@ -25,7 +25,7 @@ PERIOD = {"cpu/cpu.cfs_period_us": "100000"}
         (None, {}, 64),
     ],
 )
-def test_a_limit_caps_the_cpus_on_request(tmp_path, monkeypatch, membership, files, cpus):
+def test_a_limit_caps_the_cpus(tmp_path, monkeypatch, membership, files, cpus):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: range(64), raising=False)
     paths = {tmp_path / "sys/fs/cgroup" / name: text for name, text in files.items()}
     if membership:
@@ -34,5 +34,4 @@ def test_a_limit_caps_the_cpus_on_request(tmp_path, monkeypatch, membership, fil
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"{text}\n", encoding="ascii")
 
-    assert available_cpus(follows_limit=True, root=tmp_path) == cpus
-    assert available_cpus(follows_limit=False, root=tmp_path) == 64
+    assert available_cpus(root=tmp_path) == cpus

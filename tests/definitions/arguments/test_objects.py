@@ -135,22 +135,6 @@ def test_a_generic_dataclass(annotated):
     assert enqueued(job) == [{"value": Box(Mode.LIVE)}]
 
 
-@pytest.mark.parametrize(
-    ("value", "release"),
-    [
-        (Mixed(), "0.9"),
-        (ORDINARY["doubled"], "0.10"),
-        (ORDINARY["keys"], "0.10"),
-        (ORDINARY["set of models"], "0.10"),
-    ],
-)
-def test_old_workers_get_only_what_they_can_rebuild(annotated, value, release):
-    annotated(type(value)).enqueue(value)
-
-    guard = ActiveJob.objects.get().payload["$pgjobs"]
-    assert guard == {"$encrypted": [f"needs django-pgjobs {release}", ""]}
-
-
 def test_equal_objects_keep_the_key_of_their_data(annotated):
     job = annotated(Payment, unique_by="value")
     job.enqueue(Payment(5))

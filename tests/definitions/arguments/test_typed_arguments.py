@@ -25,7 +25,7 @@ from django_pgjobs.checks import check_schemas
 from django_pgjobs.definitions.arguments import encryption
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidPayload
-from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
+from django_pgjobs.models import ActiveJob, CronSchedule, JobAttempt
 from django_pgjobs.operations import Person
 from django_pgjobs.testing import assert_enqueued, assert_not_enqueued, enqueued, run_jobs
 from tests.admin.conftest import change_schedule, url
@@ -129,7 +129,7 @@ def test_the_handler_and_the_test_helpers_get_the_objects(take, seen, storage):
 def test_a_plain_value_is_never_converted(annotated, seen, annotation, given, received):
     annotated(annotation).enqueue(given)
 
-    assert "$pgjobs" not in ActiveJob.objects.get().payload
+    assert list(ActiveJob.objects.get().payload) == ["value"]
     run_jobs()
     assert repr(seen) == repr([received])
 
@@ -277,7 +277,7 @@ def test_a_unique_job_enqueues_its_next_run_with_another_object(declare, seen):
     assert seen == [Size.SMALL, Size.LARGE]
 
 
-def test_a_hook_rebuilds_by_its_own_annotations_and_old_workers_wait(declare, seen, storage):
+def test_a_hook_rebuilds_by_its_own_annotations(declare, seen, storage):
     @declare
     def hook(line: Line, size):
         seen.append((line, size))
@@ -286,13 +286,10 @@ def test_a_hook_rebuilds_by_its_own_annotations_and_old_workers_wait(declare, se
     def fail(line: Line, size: Size, other: int):
         raise ConnectionError
 
-    job = fail.enqueue(LINE, Size.LARGE, 1)
-    guard = {"$encrypted": ["needs django-pgjobs 0.9", ""]}
-    assert ActiveJob.objects.get().payload["$pgjobs"] == guard
+    fail.enqueue(LINE, Size.LARGE, 1)
     run_jobs(raise_errors=False)
 
     assert seen == [(LINE, "large")]
-    assert CompletedJob.objects.exclude(pk=job.id).get().payload["$pgjobs"] == guard
 
 
 def test_a_chunk_uses_its_schema_and_a_misfit_waits_alone(declare, seen):

@@ -15,6 +15,7 @@ from typing_extensions import TypeAliasType, TypedDict
 
 from django_pgjobs import aget_job, aget_jobs, get_job, get_jobs
 from django_pgjobs.exceptions import InvalidPayload, ResultNotStored
+from django_pgjobs.models import CompletedJob
 from tests.definitions.attempts.returned import DATA, LINE, Line, Plan, Size, finished, returning
 
 # pydantic 2.4 looks here for the names in the annotations of Line.
@@ -329,12 +330,14 @@ def test_a_constructor_that_takes_a_former_field_still_gets_it(returning):
     assert job.result.cents == 500
 
 
-def test_the_note_gives_way_to_a_result_at_the_size_limit(returning, settings):
+@pytest.mark.parametrize(("room", "has_note"), [(0, False), (200, True)])
+def test_the_note_gives_way_to_a_result_at_the_size_limit(returning, settings, room, has_note):
     settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 2048}
-    export = model("Export", url=str, note=(str, ""))
-    value = export(url="a" * (2048 - len('{"$typed":{"url":""}}')))
+    export = record("Export", url=str)
+    value = export(url="a" * (2048 - room - len('{"$typed":{"url":""}}')))
 
-    assert finished(returning(export, value)).result == value
+    assert finished(returning(export | record("Refusal", code=int), value)).result == value
+    assert ("@fields" in str(CompletedJob.objects.get().result)) is has_note
 
 
 @dataclass

@@ -63,7 +63,7 @@ def test_handles_parents_and_waits_get_the_object(returning, declare, settings, 
 
 
 @pytest.mark.parametrize(
-    ("annotation", "value", "data", "for_old_releases"),
+    ("annotation", "value", "data", "stored"),
     [
         (Invoice, Invoice(total="1.5"), {"total": Decimal("1.5")}, {"total": Decimal("1.5")}),
         (list[Line] | None, [LINE], [DATA], [DATA]),
@@ -74,9 +74,7 @@ def test_handles_parents_and_waits_get_the_object(returning, declare, settings, 
         (dict[str, Line], {"$value": LINE}, {"$value": DATA}, {"$value": {"$value": DATA}}),
     ],
 )
-def test_a_process_without_the_code_gets_data(
-    returning, annotation, value, data, for_old_releases
-):
+def test_a_process_without_the_code_gets_data(returning, annotation, value, data, stored):
     declared = returning(annotation, value)
     job = finished(declared)
 
@@ -85,7 +83,7 @@ def test_a_process_without_the_code_gets_data(
     assert get_job(job.id).result == data
     returning("Unimported")
     assert get_job(job.id).result == data
-    assert decode_stored(CompletedJob.objects.get().result) == for_old_releases
+    assert decode_stored(CompletedJob.objects.get().result) == stored
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ def test_jobs_that_were_left_start_in_order_as_slots_become_free(worker):
 
     assert claim(worker) == ["backfill"] * 4
     assert worker.finish() == ["mail", "backfill"]
-    assert worker.finish() == ["backfill"]
+    assert worker.finish("mail") + worker.finish() == ["backfill"]
     assert [job.id for job in worker.started[1:] if job.id != mail.id] == [job.id for job in jobs]
 
 

@@ -35,6 +35,7 @@ from tests.worker.watches import ManualWatch, settled
 
 GRACE = timedelta(minutes=20)
 POOL = "django_pgjobs.worker.pools.pool"
+TIMEOUT = "django_pgjobs.exceptions.JobTimeout"
 
 
 class Pools:
@@ -58,7 +59,7 @@ class Pools:
         self.group = factory.build_pools(loads, needs)
         self.watch = self.group._watch
 
-    def start(self, pool, *, is_async=False, **fields):
+    def start(self, pool, *, is_async=False):
         """Return a chunk of two attempts whose handler is running."""
 
         def stubborn():
@@ -85,7 +86,7 @@ class Pools:
         self.registry.add(
             JobDefinition(name="tests.job", function=function, chunk=2, timeout=False)
         )
-        chunk = chunk_of(*[{"pool": pool, "stopping": self.stopping, **fields}] * 2)
+        chunk = chunk_of(*[{"pool": pool, "stopping": self.stopping}] * 2)
         skip_shared_search(chunk[0].context)
         self.group.submit(chunk[:1])
         assert self.started.wait(PATIENCE)
@@ -230,12 +231,14 @@ def test_a_chunk_behind_a_slow_handler_is_removed_as_a_whole(pools):
 
 @pytest.mark.parametrize("pool", ["threads", "async"])
 def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool):
-    chunk = pools.start(pool, max_attempts=1)
+    chunk = pools.start(pool)
     pools.group.submit([waiting := new_attempt(job_name="unknown", pool=pool)])
 
     StuckHandlers(pools.group._pools, bool, bool).abandon(chunk[0])
 
-    assert [one.outcome.outcome for one in chunk] == ["timeout"] * 2
+    # Either job may have caused the timeout, so both are requeued to find out.
+    endings = [(one.outcome.outcome, one.outcome.error_class) for one in chunk]
+    assert endings == [("released", TIMEOUT)] * 2
     assert all(one.outcome.traceback for one in chunk)
     assert chunk[0].is_cut_short
     assert pools.caught.get(timeout=PATIENCE) is Halted
@@ -243,12 +246,13 @@ def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool
 
 
 def test_the_job_that_blocks_the_loop_times_out_and_stops_the_worker(pools):
-    attempt, _ = pools.start("async", max_attempts=1)
+    attempt, _ = pools.start("async")
     stopped = threading.Event()
 
     StuckHandlers(pools.group._pools, bool, stopped.set).note_stuck_loop(attempt)
 
-    assert wait_until(lambda: attempt.outcome, "the attempt ends").outcome == "timeout"
+    ending = wait_until(lambda: attempt.outcome, "the attempt ends")
+    assert (ending.outcome, ending.error_class) == ("released", TIMEOUT)
     assert stopped.is_set()
 
 
