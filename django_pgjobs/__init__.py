@@ -72,4 +72,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.14.4"
+__version__ = "0.15.0"
