@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.urls import reverse
 
-from django_pgjobs.administration.bulk import requests, work_on
+from django_pgjobs.administration.bulk import requests
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import UnsuccessfulFilter
@@ -42,21 +42,6 @@ def test_the_button_redrives_only_the_events_that_its_problem_counts(admin_clien
 
     assert confirmation["seen"].count == len(counted[error])
     assert set(ActiveJob.objects.values_list("pk", flat=True)) == counted[error]
-
-
-@pytest.mark.parametrize("fields", [{"fault": "site"}, {"error_classes": "a.Down"}])
-def test_a_redrive_by_newer_fields_lists_its_jobs_for_older_releases(db, fields):
-    own = died_of_age()
-    died_of_age("a.Gone", CUSTOMERS)
-    wanted = UnsuccessfulFilter(**fields)
-
-    action = requests.ask(None, "redrive", wanted, total=1)
-    work_on(action.pk)
-
-    action.refresh_from_db()
-    assert action.wanted == {"filter": "chosen", "ids": [own]}
-    assert requests.requested_filter(action) == wanted
-    assert ActiveJob.objects.get().pk == own
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from concurrent.futures import Future
+from contextlib import contextmanager, nullcontext
 from io import StringIO
 
 import pytest
@@ -56,7 +57,6 @@ def rotate(keys):
         keys(NEW, OLD, **others)
         done = reencrypt()
         assert (done.unreadable, done.busy) == (0, 0)
-        # Readers go by the stored form.
         keys(NEW)
 
     return rotate
@@ -75,6 +75,15 @@ def letter(declare):
 
 
 RETURNED = (f"result for {SECRET}",)
+
+
+@contextmanager
+def plain_results():
+    """Store plain results beside encrypted arguments, as earlier releases could."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in ("definitions.attempts.encryption", "celery.result_storage"):
+            patch.setattr(f"django_pgjobs.{module}.encrypts_results", lambda: False)
+        yield
 
 
 def shown(job, client):
@@ -99,10 +108,11 @@ def test_a_dump_has_no_marker_and_after_a_rotation_no_old_key(declare, conninfo,
 
 
 @pytest.mark.slow
-def test_values_from_before_the_setting_are_encrypted_later(declare, conninfo, keys, rotate):
-    keys(OLD, ENCRYPT=False)
-    plant(declare, SECRET, "label")
-    plant_in_celery(SECRET)
+def test_plain_values_are_encrypted_later(declare, conninfo, keys, rotate):
+    keys(OLD, ENCRYPT=True)
+    with plain_results():
+        plant(declare, SECRET, "label")
+        plant_in_celery(SECRET)
     assert {"jobs_completed", "pgjobs_output"} < tables_with(conninfo, SECRET)
 
     rotate(ENCRYPT=True)
@@ -111,11 +121,12 @@ def test_values_from_before_the_setting_are_encrypted_later(declare, conninfo, k
     assert tables_with(conninfo, SECRET) == {"job_dependencies"}
 
 
-@pytest.mark.parametrize("was_on", [True, False])
-def test_every_reader_works_without_the_old_key(letter, keys, rotate, admin_client, was_on):
-    keys(OLD, ENCRYPT=was_on)
+@pytest.mark.parametrize("storage", [nullcontext, plain_results])
+def test_every_reader_works_without_the_old_key(letter, keys, rotate, admin_client, storage):
+    keys(OLD, ENCRYPT=True)
     job, task = letter.enqueue(), tasks.echo.enqueue(SECRET)
-    (run,) = [one for one in run_jobs() if one.id == job.id]
+    with storage():
+        (run,) = [one for one in run_jobs() if one.id == job.id]
 
     rotate(ENCRYPT=True)
 

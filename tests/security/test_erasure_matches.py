@@ -320,9 +320,9 @@ class TestLists:
         collect.enqueue(name="Ann Lee")
         collect.enqueue(email="bob@example.com", by="email", subject="Spring Sale", to="Kunden")
 
-        def erase_list(text):
+        def erase_list(text, *options):
             monkeypatch.setattr("sys.stdin", io.StringIO(text.replace("@", ANN)))
-            return answer("pgjobs_erase", "--text=-")["jobs"]
+            return answer("pgjobs_erase", "--text=-", *options)["jobs"]
 
         return erase_list
 
@@ -344,14 +344,16 @@ class TestLists:
         assert not CompletedJob.objects.exists()
 
     @pytest.mark.parametrize("text", ["Spring Sale\n@", "@\nSpring Sale", "Name\nSpring Sale\n@"])
-    def test_a_name_is_accepted_on_any_line(self, erase_list, text):
-        assert erase_list(text) == 2
+    def test_a_confirmed_name_is_accepted_on_any_line(self, erase_list, text):
+        line = text.splitlines().index("Spring Sale") + 1
+
+        assert erase_list(text, f"--confirm-line={line}") == 2
 
     def test_a_heading_in_other_peoples_tasks_stops_the_erasure(self, celery, erase_list):
         for address in ("eve@example.com", "joe@example.com"):
             celery_tasks.add.apply_async([address, "Dear reader"], compression="gzip", argsrepr="")
 
-        with pytest.raises(CommandError, match="Line 1"):
+        with pytest.raises(CommandError, match=r"Line 1 .* several addresses"):
             erase_list("Reader\n@")
 
     def test_a_placeholder_is_skipped(self, erase_list):
@@ -360,7 +362,7 @@ class TestLists:
         assert erase_list('"email"\n@\nNULL\nN/A\nNone\n(unknown)\n----\n\\N\n0000') == 1
 
     def test_the_matches_of_each_line_are_shown(self, erase_list, capsys):
-        assert erase_list("Ann Lee\n@\nexample.com") == 3
+        assert erase_list("Ann Lee\n@\nexample.com", "--confirm-line=1", "--confirm-line=3") == 3
         assert [line[-4:] for line in capsys.readouterr().err.splitlines()] == [
             "1: 1",
             "2: 1",

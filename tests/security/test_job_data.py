@@ -33,6 +33,7 @@ NAMES = re.findall(
     pgjobs_declarations.key_defaults pgjobs_declarations.unique_by pgjobs_environment.name
     django_migrations.app django_migrations.name job_dependencies.parent_name
     pgjobs_steps.replayed_as cron_schedules.missed_slots
+    pgjobs_origin.cluster_id pgjobs_origin.database_name pgjobs_origin.storage_id
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

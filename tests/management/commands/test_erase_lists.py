@@ -1,4 +1,4 @@
-"""A heading, a title or a total in a list erases nobody, and a person's name still does."""
+"""A heading, a title or a total in a list erases nobody, and a person's id still does."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from tests.mail.sending import QUEUE, use_backend
 from tests.management.calls import answer
 
 ANN = "ann@example.com"
+PHONE = "+1 202 555 0143"
 OTHERS = ["bob@example.com", "eve@example.com"]
 NOTICE = "Dear subscriber, your total for December 2026 is due on 2026-12-31."
 
@@ -72,7 +73,7 @@ def test_addresses_count_in_encrypted_and_finished_jobs(erase_list, settings, en
     run_jobs()
     enqueue(OTHERS[1])
 
-    with pytest.raises(CommandError, match="Line 1"):
+    with pytest.raises(CommandError, match=r"Line 1 .* several addresses"):
         erase_list("Subscriber\n@")
 
 
@@ -83,23 +84,31 @@ def test_two_headings_do_not_vouch_for_each_other(erase_list):
         erase_list("December 2026\nSubscriber\n@")
 
 
-def test_a_name_passes_beside_senders_footers_and_copies(erase_list, settings):
+def test_a_phone_number_passes_beside_senders_footers_and_copies(erase_list, settings):
     settings.DEFAULT_FROM_EMAIL = "Shop <shop@example.org>"
-    collect.enqueue(to=ANN, cc=OTHERS, name="Ann Lee")
-    collect.enqueue(to="lee@example.net", name="Ann Lee", from_email="billing@example.org")
-    collect.enqueue(to="Lee@example.net", name="Ann Lee", via="shop@example.org")
-    collect.enqueue(to="lee@example.net", body="Dear Ann Lee, write to help@example.org")
+    collect.enqueue(to=ANN, cc=OTHERS, phone=PHONE)
+    collect.enqueue(to="lee@example.net", phone=PHONE, from_email="billing@example.org")
+    collect.enqueue(to="Lee@example.net", phone=PHONE, via="shop@example.org")
+    collect.enqueue(to="lee@example.net", body=f"We call {PHONE}, or write to help@example.org")
 
-    assert erase_list("Ann Lee\n@") == 5
+    assert erase_list(f"{PHONE}\n@") == 5
+
+
+def test_a_phone_number_in_other_peoples_jobs_stops_the_erasure(erase_list):
+    for address in OTHERS:
+        collect.enqueue(to=address, body=f"Call {PHONE}")
+
+    with pytest.raises(CommandError, match=r"Line 1 .* several addresses"):
+        erase_list(f"{PHONE}\n@")
 
 
 def test_queued_mail_counts_for_its_recipient_alone(erase_list, settings):
     use_backend(settings, QUEUE)
     for sender in ("billing@example.org", "news@example.org"):
-        message = EmailMessage("Hi", "Hi", sender, ["Ann Lee <lee@example.net>"])
+        message = EmailMessage("Hi", PHONE, sender, ["Ann Lee <lee@example.net>"])
         EmailBackend(using="real").send_messages([message])
 
-    assert erase_list("Ann Lee\n@") == 3
+    assert erase_list(f"{PHONE}\n@") == 3
 
 
 def test_a_line_passes_if_another_option_selects_its_jobs(erase_list):

@@ -297,6 +297,7 @@ def test_history_without_its_partition(running):
 
     (problem,) = health.problems
     assert health.default_rows == {"jobs_completed": 1, "job_attempts": 0}
+    assert health.as_dict()["vitals"]["strays"] == 1
     assert "jobs_completed" in problem.text
 
 
