@@ -45,11 +45,11 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 #: Producers leave unblocking and late members to workers and maintenance, as both finish jobs.
 #: They read output only with a grant of their own, like results. Only handlers have next runs.
-#: The owner of the tables moves tenants and adopts copies.
+#: The owner of the tables moves tenants, adopts copies and marks the database.
 #: Workers write no schedules.
 LEFT_OUT: Final = {
     "worker": {"schedule_keys.py"},
-    "admin": {"copies.py", "tenant_moves.py"},
+    "admin": {"copies.py", "environment.py", "tenant_moves.py"},
     "producer": {"dependents.py", "late_members.py", "next_runs.py", "output.py", "unblocking.py"},
 }
 
