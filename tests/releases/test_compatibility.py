@@ -15,9 +15,9 @@ pytestmark = [
 
 LISTED = f"""
 [{PREVIOUS}]
-"test_cases.py::test_broken" = "On purpose."
-"test_cases.py::test_repaired" = "On purpose."
-"gone/test_import.py" = "On purpose."
+"tests/test_cases.py::test_broken" = "On purpose."
+"tests/test_cases.py::test_repaired" = "On purpose."
+"tests/gone/test_import.py" = "On purpose."
 """
 
 CASES = """
@@ -32,9 +32,9 @@ def staged(tmp_path_factory):
     folder = tmp_path_factory.mktemp("examples")
     stage_examples(folder)
     (folder / "tests/releases/exceptions.toml").write_text(LISTED)
-    (folder / "test_cases.py").write_text(CASES)
-    (folder / "gone").mkdir()
-    (folder / "gone/test_import.py").write_text("import django_pgjobs.gone")
+    (folder / "tests/test_cases.py").write_text(CASES)
+    (folder / "tests/gone").mkdir()
+    (folder / "tests/gone/test_import.py").write_text("import django_pgjobs.gone")
     return folder
 
 
@@ -58,8 +58,8 @@ def test_the_examples_are_the_releases_and_the_package_is_todays(staged, previou
     ],
 )
 def test_exactly_the_listed_tests_must_fail(staged, test, status):
-    assert run_tests(staged, f"test_cases.py::{test}") == status
+    assert run_tests(staged, f"tests/test_cases.py::{test}") == status
 
 
 def test_a_listed_file_is_not_imported(staged):
-    assert run_tests(staged, "gone") == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert run_tests(staged, "tests/gone") == pytest.ExitCode.NO_TESTS_COLLECTED

@@ -31,6 +31,11 @@ def copy_runs(site, copy):
     copy.restore(site.client("pg_dump", "--table", "payroll_runs"))
 
 
+def finish_moved(copy, ids):
+    copy.manage("pgjobs_environment", "--clear")
+    copy.finish(ids)
+
+
 def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
@@ -55,7 +60,7 @@ def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     assert copy.values("SELECT job_names FROM breakers WHERE name = 'bank'") == [
         ["payroll.jobs.transfer"]
     ]
-    copy.finish(ids)
+    finish_moved(copy, ids)
 
 
 def test_a_dump_of_the_data_alone_keeps_the_order_of_groups(site, copy):
@@ -68,7 +73,7 @@ def test_a_dump_of_the_data_alone_keeps_the_order_of_groups(site, copy):
 
     copy.restore(site.client("pg_dump", "--data-only"))
 
-    copy.finish(ids)
+    finish_moved(copy, ids)
 
 
 def contents(site):
@@ -135,6 +140,7 @@ def test_a_copy_without_sequences_is_repaired(site, copy, repair):
     starts = tuple(f"SELECT pg_catalog.setval('public.{name}" for name in ours)
     copy.restore("".join(line for line in lines if not line.startswith(starts)))
     assert {"jobs_fence", "jobs_id", "jobs_place", "cron_schedules_id_seq"} <= set(lagging(copy))
+    copy.manage("pgjobs_environment", "--clear")
 
     repair(copy)
 
@@ -196,7 +202,7 @@ def test_logical_replication_survives_new_days(replicated, options, creates):
     copy.connection.execute("DROP SUBSCRIPTION copy")
     copy.connection.execute(copy.manage("sqlsequencereset", "django_pgjobs", "auth"))
     copy.connection.execute("SELECT setval('payroll_runs_id_seq', 1000)")
-    copy.finish(ids)
+    finish_moved(copy, ids)
 
 
 def test_the_doctor_names_a_publication_until_ddl_is_turned_on_or_off(site):

@@ -12,7 +12,8 @@ from tests.releases.sites import TODAY, WITH_DEFAULTS
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
-ROLES = ("producer", "worker", "maintenance", "admin", "reader")
+#: Without maintenance, whose role becomes a member of the tables' owner, here a superuser.
+ROLES = ("producer", "worker", "admin", "reader")
 
 
 def grant(site, code, role, *kinds):

@@ -39,9 +39,9 @@ def upgraded(table, row, release):
             row["held_by"] = f"breaker {row['held_by']}"
     if table == "breakers" and release.format == 1 and row["state"] == "half_open":
         row = row | {"retry_at": row["changed_at"]}
-    if table == "job_hooks" and row["arguments"] and release.format < 11:
-        # A hook inherits the entry that makes older workers wait for newer kinds of arguments.
-        row = row | {"arguments": [*row["arguments"], "$pgjobs"]}
+    if table == "job_hooks" and row["arguments"]:
+        # The entry made older workers wait for newer kinds of arguments.
+        row = row | {"arguments": [name for name in row["arguments"] if name != "$pgjobs"]}
     return row
 
 

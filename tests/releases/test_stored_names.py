@@ -113,7 +113,7 @@ def test_a_pickled_handle_keeps_its_slots():
     assert {"_outcome", "_state"} <= set(dir(django_pgjobs.EnqueuedJob))
 
 
-@pytest.mark.parametrize("path", [*PICKLED, *ERROR_CLASSES])
+@pytest.mark.parametrize("path", [*PICKLED, *ERROR_CLASSES, "parsing.tenants:HashedTenant"])
 def test_a_stored_class_keeps_its_path(path):
     if path.startswith("celery."):
         pytest.importorskip("celery")

@@ -62,9 +62,14 @@ run_jobs()
 a.send("go"), b.send("go", {3}), c.send("go")
 take.enqueue({4: 5}), hide.enqueue((6,)), draw.enqueue(Point(7))
 """
-FINISH = "advance('2 days'); run_jobs()"
+FINISH = """
+from django_pgjobs.models import CompletedJob
+advance("2 days")
+run_jobs()
+for row in CompletedJob.objects.order_by("pk"):
+    print(get_job(row.pk).result)
+"""
 
-RESULTS = "SELECT result FROM jobs_completed ORDER BY id"
 INVALID = "{'email': ['Invalid.']}"
 EXPECTED = ["[(1, 2), None]", "[None, {3}]", "(1, 2)", INVALID, "{4: 5}", "(6,)", "Point(x=7)"]
 
@@ -90,18 +95,14 @@ def test_the_values_of_a_release_arrive_with_their_types(site, code_of, release,
     site.run(IMPORTS + WRITE, code=code_of(release))
     site.manage("migrate")
 
-    site.run(IMPORTS + FINISH)
-
-    assert site.values(RESULTS) == EXPECTED
+    assert site.run(IMPORTS + FINISH).splitlines() == EXPECTED
 
 
 def test_todays_values_arrive_with_their_types_after_a_rollback(site, previous):
     site.settings += WITH_DEFAULTS
     site.run(IMPORTS + WRITE)
 
-    site.run(IMPORTS + FINISH, code=previous)
-
-    assert site.values(RESULTS) == EXPECTED
+    assert site.run(IMPORTS + FINISH, code=previous).splitlines() == EXPECTED
 
 
 def test_the_error_of_a_step_that_failed_in_0_3_is_raised_again(site, code_of):
@@ -109,6 +110,4 @@ def test_the_error_of_a_step_that_failed_in_0_3_is_raised_again(site, code_of):
     site.run(f"{IMPORTS}call_command('migrate'); {begin}", code=code_of(first_of_format(5)))
     site.manage("migrate")
 
-    site.run(IMPORTS + FINISH)
-
-    assert site.values(RESULTS) == [INVALID]
+    assert site.run(IMPORTS + FINISH).splitlines() == [INVALID]

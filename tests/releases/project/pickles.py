@@ -33,7 +33,7 @@ def plain_values():
         StepState("charge", "step", "completed", NOON, NOON, None, None, {"net": 3}),
         ShownProgress("running", 50, 1, 2, "Half"),
         Event(id="7", source="shop", type="paid", time=NOON, data={}, key=None, address="a"),
-        pay.using(priority=3, delay=60).prepare(amount=2),
+        pay.using(priority=3, delay=60, tenant="acme").prepare(amount=2),
     ]
 
 
@@ -55,6 +55,7 @@ def check(text):
     assert output == handle.read_output()
     (enqueued,) = enqueue_many([values[-1]])
     assert enqueued.created
+    assert get_job(enqueued.id).tenant == "acme"
     enqueued.cancel()
 
     get_job(handle.id).cancel()
