@@ -1,10 +1,15 @@
-"""Monitoring: health, diagnosis of a job, error groups, metrics and autoscaling. All read-only."""
+"""Monitoring: health, diagnosis of a job, error groups, metrics and autoscaling. All read-only.
+
+A loop may call these functions for as long as it likes: they reconnect after a database restart.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
+
+from django.db import connections
 
 from .adapters.task_objects import Task, TaskResult, is_task_result
 from .administration.job_names import name_of_job
@@ -16,7 +21,9 @@ from .parsing import Duration, parse_duration, parse_id
 from .parsing.tenants import Tenant, plain_tenant
 from .producer.handles.enqueued import EnqueuedJob
 from .producer.jobs import Job
+from .shards import selected_shards
 from .store.monitoring.errors import ErrorGroup
+from .store.outages import close_if_broken
 
 if TYPE_CHECKING:
     from opentelemetry.metrics import MeterProvider
@@ -54,6 +61,7 @@ def diagnose(job: int | str | EnqueuedJob | TaskResult, *, shows_errors: bool = 
         job_id = parse_id(reference)
     else:
         job_id = int(reference)
+    _close_broken_connections()
     return diagnosis.diagnose(job_id, shows_errors=shows_errors)
 
 
@@ -70,6 +78,7 @@ def error_groups(
     """
     name = None if job is None else name_of_job(job, TypeError)
     ids = None if tenants is None else [*map(plain_tenant, tenants)]
+    _close_broken_connections()
     return errors.error_groups(within=parse_duration(within), job=name, tenants=ids, limit=limit)
 
 
@@ -93,3 +102,8 @@ def register_opentelemetry(provider: MeterProvider | None = None) -> None:
     from .observability.opentelemetry import register  # noqa: PLC0415
 
     register(provider)
+
+
+def _close_broken_connections() -> None:
+    for alias in selected_shards():
+        close_if_broken(connections[alias])

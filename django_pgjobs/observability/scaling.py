@@ -22,6 +22,7 @@ from ..states import Outcome
 from ..store.execute import Executor
 from ..store.monitoring.queues import Demand, QueueState, read_demand
 from ..store.monitoring.statistics import QueueHistory, Statistic, read_history, read_statistics
+from ..store.outages import close_if_broken
 from .status.health import read_queue_states
 from .status.problems import COUNT_AT_MOST
 
@@ -57,6 +58,7 @@ def read_wanted_slots(*queues: str, pools: str | Collection[str] = ()) -> int:
     if not chosen_pools.issubset(_POOLS):
         raise OperationError(f"pools must be among {', '.join(_POOLS)}, not {pools!r}.")
     connection = get_connection()
+    close_if_broken(connection)
     states = read_queue_states(connection, unresponsive_after=get_settings().unresponsive_after)
     states = [state for state in states if not queues or state.queue_name in queues]
     histories = read_history(connection)

@@ -23,6 +23,7 @@ from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
 from ..parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant
 from ..shards import ask_each
+from ..store.outages import close_if_broken
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -227,4 +228,8 @@ def _ask_project(read: Callable[[Any], T]) -> T | None:
     except Exception:
         # The admin is needed most when the project is broken, so it must keep working.
         logger.exception("PGJOBS['TENANT_NAMES'] failed. Showing tenant ids instead of names.")
+        # The caller sees no error, so it has no reason to reconnect.
+        for connection in connections.all(initialized_only=True):
+            if connection.errors_occurred:
+                close_if_broken(connection)
         return None

@@ -8,9 +8,10 @@ from typing import Any
 import psycopg
 from django.core.management.base import CommandError
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...shards import ask_each
 from ...store.connections.sessions import SessionOptions, connect
+from ...store.outages import close_if_broken
 from ..database.schema import first_line, require_usable_schema
 from .disruptions import find_write_problem
 from .health import read_health
@@ -25,6 +26,8 @@ def report_health(aliases: Iterable[str] | None = None) -> dict[str, Any]:
 
 def _check_shard() -> dict[str, Any]:
     settings = get_settings()
+    # The schema is checked on Django's connection.
+    close_if_broken(get_connection())
     try:
         require_usable_schema(settings.database)
         with connect(
