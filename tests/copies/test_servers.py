@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import chdir
-
 import pytest
 
 from django_pgjobs.migrations._sql import read_migrations
 from tools.postgres import PostgresServer
+from tools.postgres_binaries import run_as_server
 
 from .databases import dump, execute, is_accepted, restore
 
@@ -113,14 +112,14 @@ def upgrade(old, new):
         # Only the server's account can reach a socket in the data directory.
         rules = server.data_dir / "pg_hba.conf"
         rules.write_text(f"local all all trust\n{rules.read_text()}")
-    with chdir(new.data_dir):
-        new._execute(
-            "pg_upgrade",
-            *(f"--old-bindir={old._binaries}", f"--new-bindir={new._binaries}"),
-            *(f"--old-datadir={old.data_dir}", f"--new-datadir={new.data_dir}"),
-            *(f"--old-port={old.port}", f"--new-port={new.port}"),
-            *(f"--socketdir={new.data_dir}", "--username=postgres", "--no-sync"),
-        )
+    command = [
+        f"{new._binaries}/pg_upgrade",
+        *(f"--old-bindir={old._binaries}", "--username=postgres", "--no-sync"),
+        *(f"--old-datadir={old.data_dir}", f"--new-datadir={new.data_dir}"),
+    ]
+    # It puts its sockets and scripts in the working directory.
+    done = run_as_server(["sh", "-c", 'cd "$0" && exec "$@"', str(new.data_dir), *command])
+    assert done.returncode == 0, done.stdout
     # The roles come with their passwords.
     new._password_path.write_text(old._password_path.read_text())
     new.start()

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from django.core.management import call_command
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.internal import EnvironmentMark
+from tests.copies.databases import pretend_to_be_a_copy
 from tests.fixtures.workers import PATIENCE
 
 from . import tasks, workers
@@ -18,9 +18,14 @@ pytestmark = pytest.mark.exhaustive
 WORKER = f"-A {tasks.__name__} worker --pool=threads --without-mingle --without-gossip".split()
 
 
-def test_it_refuses_a_copy_until_that_is_adopted(processes, events):
-    workers.configure(processes, accept_content=["json"])
+def mark_as_production():
     EnvironmentMark.objects.create(id=1, name="production")
+
+
+@pytest.mark.parametrize("make_foreign", [pretend_to_be_a_copy, mark_as_production])
+def test_it_refuses_a_copy_until_that_is_adopted(processes, events, make_foreign):
+    workers.configure(processes, accept_content=["json"])
+    make_foreign()
     tasks.add.apply_async((1, 2), link_error=tasks.add.si(3, 4))
 
     refused = processes.start(*WORKER, module="celery")
@@ -29,7 +34,7 @@ def test_it_refuses_a_copy_until_that_is_adopted(processes, events):
     assert "pgjobs_adopt_copy" in refused.output()
     assert ActiveJob.objects.get().claims == 0
 
-    call_command("pgjobs_adopt_copy", "--no-input")
+    assert processes.start("pgjobs_adopt_copy", "--no-input").wait() == 0
 
     assert CompletedJob.objects.get().status == "cancelled"
     assert not ActiveJob.objects.exists()
