@@ -31,6 +31,8 @@ leader repeats it every 3 seconds, between two passes over the services, and a s
 - Another session locks the row: each process that times out on the lock acts as a leader, so that
   one forgotten transaction cannot stop maintenance.
 
+A plain worker competes only while no such process leads: see stand_in.py.
+
 So there can be two leaders at once, and their writes are not fenced. The election only avoids
 duplicate work, and no service may rely on it: see docs/internals/architecture.md.
 """
@@ -45,13 +47,13 @@ from contextlib import nullcontext
 from datetime import timedelta
 from random import Random, SystemRandom
 from time import monotonic
-from typing import Final, Self
+from typing import Any, ClassVar, Final, Self
 
 import psycopg
 from psycopg import errors
 
 from .. import signals
-from ..conf import PgJobsSettings
+from ..conf import PgJobsSettings, first_shard
 from ..definitions.registry import Registry
 from ..definitions.schedules.slots import Defaults
 from ..shards import on_shard
@@ -73,6 +75,7 @@ from .celery_results import ResultPruner
 from .children import ChildSweeper
 from .cron.overdue_schedules import ScheduleWatch
 from .cron.scheduler import Scheduler, SlotPruner
+from .files import FileSweeper
 from .inspector import Inspector
 from .partitions import HistoryPruner, IdRangeKeeper, Partitioner
 from .presence import PresenceKeeper
@@ -81,6 +84,7 @@ from .reaper import Reaper
 from .sequences import SequenceKeeper
 from .service import MaintenanceService, Report
 from .stager import Expirer, Stager
+from .stand_in_week import WeekRestarter
 from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from .unblocking.breakers import BreakerKeeper
 from .unblocking.gate_changes import GateWatcher
@@ -124,6 +128,10 @@ class Maintainer:
         batch_size: the maximum number of rows in one step.
     """
 
+    #: The row of ``maintenance_leader`` that it competes for, and what the log calls it.
+    lease_name: ClassVar[str] = "maintenance"
+    log_name: ClassVar[str] = "maintenance"
+
     def __init__(
         self,
         session: Session,
@@ -153,66 +161,7 @@ class Maintainer:
     @classmethod
     def from_settings(cls, settings: PgJobsSettings, registry: Registry) -> Self:
         """Return a maintainer with every service, configured from the project's settings."""
-        read_statements()
-        services: list[MaintenanceService] = [
-            # First, because other services enqueue jobs and need unused ids.
-            SequenceKeeper(),
-            Partitioner(
-                days_ahead=settings.partitions_ahead,
-                retention=settings.history_retention,
-                ddl=settings.maintenance_ddl,
-                detaches=settings.detach_partitions,
-            ),
-            IdRangeKeeper(),
-            Reaper(
-                lease=settings.lease_duration,
-                interval=settings.reaper_interval,
-                backoff_base=settings.backoff_base,
-                backoff_cap=settings.backoff_cap,
-                has_shards=bool(settings.shards),
-            ),
-            # Before the stager, which wakes workers for the jobs of the resumed queues.
-            PauseKeeper(listen=settings.listen),
-            Stager(listen=settings.listen),
-            Resumer(listen=settings.listen),
-            WaitSweeper(listen=settings.listen),
-            # Before the scheduler, to report what became overdue while maintenance was down.
-            ScheduleWatch(),
-            BreakerKeeper(listen=settings.listen),
-            GateWatcher(listen=settings.listen),
-            GateKeeper(listen=settings.listen),
-            Scheduler(
-                registry=registry,
-                defaults=Defaults(
-                    queue=settings.default_queue, max_attempts=settings.default_max_attempts
-                ),
-                listen=settings.listen,
-            ),
-            SlotPruner(retention=settings.history_retention),
-            HistoryPruner(
-                queue_retention=settings.queue_retention or {},
-                job_retention=settings.job_retention or {},
-                success_retention=settings.success_retention or {},
-            ),
-            BulkActionRunner(),
-            Expirer(),
-            ChildSweeper(),
-            GatePruner(),
-            MinutePruner(),
-            ResultPruner(),
-            StatisticsKeeper(),
-            PendingSampler(unresponsive_after=settings.unresponsive_after),
-            Inspector(),
-            EpochKeeper(),
-            PresenceKeeper(lease=settings.lease_duration),
-        ]
-        if settings.quotas:
-            services += [QuotaKeeper(), BacklogCounter()]
-        # Don't reindex behind a transaction pooler, which would pass the session and its long
-        # timeout to other clients.
-        if settings.keeps_state and settings.maintenance_ddl is not False:
-            services.append(_new_reindexer(settings))
-        return cls(EnvironmentSession(settings, "pgjobs maintenance"), services)
+        return cls(new_session(settings), [*list_services(settings, registry), WeekRestarter()])
 
     def stop(self) -> None:
         """Make ``run`` return after the current step.
@@ -228,7 +177,7 @@ class Maintainer:
 
     def run(self) -> None:
         """Run the services until ``stop`` is called."""
-        logger.info("maintenance started: process=%s", self._leader_id)
+        logger.info("%s started: process=%s", self.log_name, self._leader_id)
         failures = 0
         while not self._stopping.is_set():
             self.progress += 1
@@ -247,21 +196,21 @@ class Maintainer:
                 pause = _backoff(failures, _LONGEST_RETRY)
             self._stopping.wait(pause)
         self._resign()
-        logger.info("maintenance stopped: process=%s", self._leader_id)
+        logger.info("%s stopped: process=%s", self.log_name, self._leader_id)
 
     def run_once(self, is_stopped: Callable[[], bool] = lambda: False) -> dict[str, psycopg.Error]:
         """Run every service once, until it has no more work, whether or not this is the leader.
 
         If the reaper gives expired leases a grace period, this waits for its end, or until
         ``is_stopped``. Otherwise the next process would only start another grace period, and the
-        jobs would never be recovered.
+        jobs would never be recovered. It also waits for a sweep of the argument files.
 
         Returns:
             The errors by service name. A service that fails does not stop the others.
         """
         failed: dict[str, psycopg.Error] = {}
         if waiting := self._run_each(self._services, failed):
-            logger.info("Waiting to see whether workers renew their expired leases")
+            logger.info("Waiting for the %s", " and the ".join(one.name for one in waiting))
             while waiting and not is_stopped() and not self._stopping.wait(_RETRY):
                 waiting = self._run_each(waiting, failed)
             # Make the recovered jobs pending, and unblock those behind them.
@@ -294,7 +243,8 @@ class Maintainer:
             # leader may have lost the records that tell the probe about some work.
             self._work_probe = WorkProbe()
             logger.info(
-                "maintenance %s: process=%s",
+                "%s %s: process=%s",
+                self.log_name,
                 "became leader" if leads else "is on standby",
                 self._leader_id,
             )
@@ -341,7 +291,6 @@ class Maintainer:
             return True
         self._renew_at = monotonic() + TERM.total_seconds() / 5
         session = self._session
-        leader_id = self._leader_id
         # A standby borrows its worker's connection, but only after it has lost an election. A
         # leader needs its own, and must let its lease expire if it can't open one.
         connection_context = (
@@ -349,12 +298,15 @@ class Maintainer:
         )
         try:
             with connection_context as connection:
-                return take_leadership(
-                    connection, name="maintenance", leader_id=leader_id, term=TERM
-                )
+                return self._take_lease(connection)
         except errors.LockNotAvailable:
             # Another session has locked the row. Several leaders are better than none.
             return True
+
+    def _take_lease(self, connection: psycopg.Connection[Any]) -> bool:
+        return take_leadership(
+            connection, name=self.lease_name, leader_id=self._leader_id, term=TERM
+        )
 
     def _run_and_reschedule(self, service: MaintenanceService) -> None:
         """Run a service, and decide when it runs next. Log its errors, but raise an outage."""
@@ -415,11 +367,84 @@ class Maintainer:
         try:
             if self._is_leader:
                 resign_leadership(
-                    self._session.connection, name="maintenance", leader_id=self._leader_id
+                    self._session.connection, name=self.lease_name, leader_id=self._leader_id
                 )
         except psycopg.Error as error:
             logger.info("Could not resign leadership, it will expire instead: %s", error)
         self._session.close()
+
+
+def new_session(settings: PgJobsSettings) -> Session:
+    """Return the session of a leader, which refuses a copy of the database."""
+    return EnvironmentSession(settings, "pgjobs maintenance")
+
+
+def list_services(settings: PgJobsSettings, registry: Registry) -> list[MaintenanceService]:
+    """Return the services that the settings call for, in the order in which they run."""
+    read_statements()
+    services: list[MaintenanceService] = [
+        # First, because other services enqueue jobs and need unused ids.
+        SequenceKeeper(),
+        Partitioner(
+            days_ahead=settings.partitions_ahead,
+            retention=settings.history_retention,
+            ddl=settings.maintenance_ddl,
+            detaches=settings.detach_partitions,
+        ),
+        IdRangeKeeper(),
+        Reaper(
+            lease=settings.lease_duration,
+            interval=settings.reaper_interval,
+            backoff_base=settings.backoff_base,
+            backoff_cap=settings.backoff_cap,
+            has_shards=bool(settings.shards),
+        ),
+        # Before the stager, which wakes workers for the jobs of the resumed queues.
+        PauseKeeper(listen=settings.listen),
+        Stager(listen=settings.listen),
+        Resumer(listen=settings.listen),
+        WaitSweeper(listen=settings.listen),
+        # Before the scheduler, to report what became overdue while maintenance was down.
+        ScheduleWatch(),
+        BreakerKeeper(listen=settings.listen),
+        GateWatcher(listen=settings.listen),
+        GateKeeper(listen=settings.listen),
+        Scheduler(
+            registry=registry,
+            defaults=Defaults(
+                queue=settings.default_queue, max_attempts=settings.default_max_attempts
+            ),
+            listen=settings.listen,
+        ),
+        SlotPruner(retention=settings.history_retention),
+        HistoryPruner(
+            queue_retention=settings.queue_retention or {},
+            job_retention=settings.job_retention or {},
+            success_retention=settings.success_retention or {},
+        ),
+        BulkActionRunner(),
+        Expirer(),
+        ChildSweeper(),
+        GatePruner(),
+        MinutePruner(),
+        ResultPruner(),
+        StatisticsKeeper(),
+        PendingSampler(unresponsive_after=settings.unresponsive_after),
+        Inspector(),
+        EpochKeeper(),
+        PresenceKeeper(lease=settings.lease_duration),
+    ]
+    if settings.quotas:
+        services += [QuotaKeeper(), BacklogCounter()]
+    # Don't reindex behind a transaction pooler, which would pass the session and its long
+    # timeout to other clients.
+    if settings.keeps_state and settings.maintenance_ddl is not False:
+        services.append(_new_reindexer(settings))
+    # One sweep covers every shard. The jobs in an archived partition still need their files.
+    sweeps = settings.payload_storage and settings.database == first_shard()
+    if sweeps and settings.history_retention is not None and not settings.detach_partitions:
+        services.append(FileSweeper(retention=settings.history_retention))
+    return services
 
 
 def _backoff(failures: int, longest: float) -> float:

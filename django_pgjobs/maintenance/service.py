@@ -20,7 +20,7 @@ class Report:
         is_full: whether the step reached its batch size, so that there may be more to do.
         notes: additional values to log, by name.
         is_blocked: whether a lock kept the step from some of its work, which is retried soon.
-        is_waiting: whether the step has started a grace period that a single run has to wait for.
+        is_waiting: whether a single run has to wait for a grace period or a thread of the step.
         is_partial: whether the step is part of a sweep, which continues within a second.
         max_sleep: how many seconds the service may sleep if the work probe sees no work for it.
     """

@@ -16,6 +16,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
+from enum import StrEnum, auto
 from math import inf
 from threading import Thread
 from typing import Final
@@ -28,6 +29,7 @@ from ..alerts.watcher import alerts_on_demand, create_watchers
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
+from ..maintenance.stand_in import StandIn
 from ..observability.database.schema import first_line
 from ..store.execute import read_statements
 from ..terminal import log_to_stderr
@@ -61,6 +63,21 @@ LONGEST_DRAIN: Final = timedelta(seconds=30)
 MAINTENANCE_STOP_TIMEOUT: Final = timedelta(seconds=2)
 
 
+class MaintenanceMode(StrEnum):
+    """Whether a worker's process runs maintenance."""
+
+    #: As ``pgjobs_maintain`` does.
+    DEDICATED = auto()
+    #: Only while no dedicated maintenance does: see maintenance/stand_in.py.
+    STAND_IN = auto()
+    OFF = auto()
+
+    @property
+    def may_lead(self) -> bool:
+        """Whether the process competes to be the leader."""
+        return self is not MaintenanceMode.OFF
+
+
 class Stopper:
     """Stops a worker on a signal, or when its supervisor exits."""
 
@@ -91,7 +108,7 @@ class Stopper:
 def run_worker(
     options: WorkerOptions,
     *,
-    maintains: bool,
+    maintenance: MaintenanceMode,
     reloads: bool = False,
     lifeline: int | None = None,
     label: str = "",
@@ -100,7 +117,7 @@ def run_worker(
     """Run a worker until it stops.
 
     Args:
-        maintains: run maintenance in this process too.
+        maintenance: whether to run maintenance in this process too.
         reloads: drain and restart when the code changes.
         lifeline: a file descriptor that reaches EOF when the worker should stop.
         label: a prefix for each log line on the terminal.
@@ -109,6 +126,7 @@ def run_worker(
     Raises:
         CommandError: the tables are missing or outdated.
     """
+    is_dedicated = maintenance is MaintenanceMode.DEDICATED
     if not QueryMonitor.is_started:
         monitor = QueryMonitor(comments=options.settings.comment_queries)
         monitor.start()
@@ -133,7 +151,7 @@ def run_worker(
     # Limit how long an --until-empty worker waits for the database. A timer such as cron starts
     # these workers, so they would otherwise pile up in an outage.
     timeout = options.settings.lease_duration.total_seconds() if options.until_empty else inf
-    with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
+    with alerts_on_demand(options.served, maintains=maintenance.may_lead) as start_alerts:
         reached = wait_for_schemas(
             options.served,
             is_stopped=lambda: stopper.is_stopped,
@@ -149,21 +167,21 @@ def run_worker(
         checks = StartupChecks(
             worker_id=worker.worker_id,
             options=options,
-            maintains=maintains,
+            maintains=is_dedicated,
+            stands_in=maintenance is MaintenanceMode.STAND_IN,
             sends_alerts=bool(create_watchers(reached)),
-            may_sync=reloads or (maintains and is_started_by_hand),
+            may_sync=reloads or (is_dedicated and is_started_by_hand),
         )
         checks.run(reached)
         # Run maintenance once before an --until-empty worker starts. It may exit before the
         # maintenance thread's reaper has waited out its grace period.
         maintenance_succeeded = True
-        if maintains and options.until_empty:
+        if is_dedicated and options.until_empty:
             maintenance_succeeded = _maintain_once(reached, stopper)
         if owns_process:
             # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
             gc.freeze()
-        maintained = options.served if maintains else []
-        with maintenance_threads(maintained), checks.checkups():
+        with maintenance_threads(options.served, maintenance), checks.checkups():
             start_alerts()
             reason = run_in_thread(
                 worker.run,
@@ -194,9 +212,15 @@ def _maintain_once(shards: list[PgJobsSettings], stopper: Stopper) -> bool:
 
 
 @contextmanager
-def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
+def maintenance_threads(
+    shards: list[PgJobsSettings], mode: MaintenanceMode = MaintenanceMode.DEDICATED
+) -> Iterator[None]:
     """Run maintenance for each database in a thread, and resign leadership at the end."""
-    maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
+    if not mode.may_lead:
+        yield
+        return
+    kind = StandIn if mode is MaintenanceMode.STAND_IN else Maintainer
+    maintainers = [kind.from_settings(settings, registry) for settings in shards]
     threads = [
         VitalThread(run_maintenance, name="pgjobs-maintenance", args=args)
         for args in zip(maintainers, shards, strict=True)
@@ -212,10 +236,10 @@ def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
             thread.join(MAINTENANCE_STOP_TIMEOUT.total_seconds())
 
 
-def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
+def supervise(count: int, options: WorkerOptions, *, maintenance: MaintenanceMode) -> Exit:
     """Run ``count`` workers in separate processes, until they have stopped.
 
-    With ``maintains``, the first worker also runs maintenance.
+    ``maintenance`` applies to the first worker. The others run none.
 
     Raises:
         CommandError: the tables are missing or outdated.
@@ -228,7 +252,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
             f"{__package__}.supervised:run_supervised",
             number,
             Descriptor(lifeline),
-            int(maintains and number == 1),
+            (maintenance if number == 1 else MaintenanceMode.OFF).value,
             options_json,
             label=f"pgjobs worker {number} of {count}",
             is_worker=True,
@@ -252,7 +276,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     handle_stop_signals(stop, force=stop)
     with tracking_logger_changes("django_pgjobs"):
         log_to_stderr()
-    with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
+    with alerts_on_demand(options.served, maintains=maintenance.may_lead) as start_alerts:
         wait_for_schemas(
             options.served,
             is_stopped=lambda: bool(received_signals),

@@ -62,7 +62,7 @@ _LARGE_COLUMNS: Final = ("payload", "meta")
 _PENDING_WITHIN: Final = timedelta(seconds=10)
 
 _NO_MAINTENANCE: Final = gettext_lazy(
-    "The maintenance process is not running. Start it with manage.py pgjobs_maintain."
+    "The maintenance process is not running. Start a worker, or manage.py pgjobs_maintain."
 )
 
 

@@ -90,7 +90,7 @@ class Checkup:
         if self._misses == _MISSES_BEFORE_WARNING:
             logger.warning(
                 "The maintenance process is not running, so schedules don't fire and the jobs of "
-                "crashed workers are not recovered. Start manage.py pgjobs_maintain, or run "
-                "pgjobs_worker with --maintain. database=%s",
+                "crashed workers are not recovered. This worker's options or role leave that to "
+                "another process: start manage.py pgjobs_maintain. database=%s",
                 alias,
             )

@@ -31,6 +31,7 @@ from ..store.connections.sessions import SessionOptions, connect
 from ..store.connections.stateless import is_stateless
 from ..store.execute import WorkerId
 from ..store.monitoring.server import ConnectionLimit, read_connection_limits
+from ..store.monitoring.workers import read_vitals
 from .checkups import Checkup
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed
@@ -58,7 +59,8 @@ class StartupChecks:
     """The checks of one worker.
 
     Attributes:
-        maintains: Whether its process also runs maintenance.
+        maintains: Whether its process also runs dedicated maintenance.
+        stands_in: Whether its process runs maintenance while no other does.
         sends_alerts: Whether its process also watches for problems.
         may_sync: Whether it syncs the schedules if ``DEBUG`` is on, as a development server does.
         celery_tasks: The jobs that it runs, if it runs them in Celery's pool.
@@ -69,6 +71,7 @@ class StartupChecks:
     options: WorkerOptions
     maintains: bool
     sends_alerts: bool
+    stands_in: bool = False
     may_sync: bool = False
     celery_tasks: Registry | None = None
     celery_connections: int = 0
@@ -129,7 +132,7 @@ class StartupChecks:
         needed += self.celery_connections
         if self.sends_alerts:
             needed += 1
-        check_connections(settings, needed)
+        check_connections(settings, needed, stands_in=self.stands_in)
         check_roles(settings, is_worker=True, maintains=self.maintains)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
 
@@ -170,8 +173,13 @@ def _warn_of_shared_limits(options: WorkerOptions, jobs: Iterable[JobDefinition]
         )
 
 
-def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:
-    """Log a pooler, or warn if a connection limit is below a worker's ``needed`` peak."""
+def check_connections(
+    settings: PgJobsSettings, needed: int = 0, *, stands_in: bool = False
+) -> None:
+    """Log a pooler, or warn if a connection limit is below a worker's ``needed`` peak.
+
+    A worker that ``stands_in`` needs one more, unless a leader is already using that connection.
+    """
     # The server doesn't know the limits of a pooler.
     if not settings.keeps_state:
         return
@@ -184,6 +192,9 @@ def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:
             if not is_direct(connection):
                 logger.info("Database %r is reached through a pooler in session mode.", alias)
             elif needed:
+                lease = settings.lease_duration
+                if stands_in and not read_vitals(connection, lost_after=lease).leader_id:
+                    needed += 1
                 for sentence in explain_shortage(needed, read_connection_limits(connection)):
                     logger.warning(sentence)
     except psycopg.Error as error:

@@ -55,12 +55,8 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
         OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
     """
     try:
-        old = list_files(before=(datetime.now(UTC) - _MIN_FILE_AGE).date())
-        unused = set(old)
-        for alias in list(connections) * _PASSES:
-            if unused:
-                note_progress(f"Reading the jobs in {alias}")
-                unused.difference_update(_files_in(alias))
+        old = _list_older_than(_MIN_FILE_AGE)
+        unused = _select_unused(old)
         deletable = unused if all_files else select_own_files(unused)
         if not dry_run:
             for count, name in enumerate(deletable, 1):
@@ -71,6 +67,36 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
     return Sweep(
         used=len(old) - len(unused), unused=len(deletable), foreign=len(unused - deletable)
     )
+
+
+def sweep_expired(retention: timedelta) -> int:
+    """Like ``sweep``, but only for files that are older than ``retention``. Return their number.
+
+    Raises:
+        OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
+    """
+    try:
+        # Drop the files of other installations first, so that they never cause a read of all jobs.
+        own = select_own_files(_list_older_than(max(retention, _MIN_FILE_AGE)))
+        unused = _select_unused(own)
+        delete_files(unused)
+    except StorageUnavailable as error:
+        raise OperationError(str(error)) from error
+    return len(unused)
+
+
+def _list_older_than(age: timedelta) -> set[str]:
+    return list_files(before=(datetime.now(UTC) - age).date())
+
+
+def _select_unused(names: set[str]) -> set[str]:
+    """Return the files that no job in any of ``DATABASES`` refers to."""
+    unused = set(names)
+    for alias in list(connections) * _PASSES:
+        if unused:
+            note_progress(f"Reading the jobs in {alias}")
+            unused.difference_update(_files_in(alias))
+    return unused
 
 
 def _files_in(alias: str) -> Iterator[str]:

@@ -5,8 +5,8 @@ The payload holds a reference such as ``{"$file": ["pgjobs/2026-12-01/9f3c….js
 have contained, so an encrypted argument stays encrypted.
 
 A file is written before its job and never modified. No row or database owns it: copying a payload
-copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs. Its name starts
-with the ids of the installation that wrote it, because several may share a storage.
+copies the reference, and maintenance or ``pgjobs_sweep`` deletes the files that no job needs. Its
+name starts with the ids of the installation that wrote it, because several may share a storage.
 
 An *installation* is one site's database, as opposed to a copy such as staging, whose files the
 sweep must leave alone. It has two kinds of ids, which are both hashes:

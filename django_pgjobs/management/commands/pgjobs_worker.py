@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, ArgumentTypeError
+from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction
 from collections.abc import Mapping
 from contextlib import nullcontext
 from typing import Any
@@ -14,6 +14,7 @@ from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
 from ...conf import get_settings, has_concurrency_key, is_set
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
+from ...producer.guards.mistakes import is_test_run
 from ...worker.options import (
     WorkerOptions,
     find_memory_per_worker,
@@ -28,7 +29,7 @@ from ..options import Many
 from ..service_command import ServiceCommand
 from ..shard_command import add_shard_option, chosen_shards
 from ..stop_signals import Exit
-from ..worker_process import run_worker, supervise
+from ..worker_process import MaintenanceMode, run_worker, supervise
 
 
 class Command(ServiceCommand):
@@ -93,8 +94,9 @@ class Command(ServiceCommand):
         )
         parser.add_argument(
             "--maintain",
-            action="store_true",
-            help="Also run maintenance, so that small projects need no pgjobs_maintain process.",
+            action=BooleanOptionalAction,
+            help="Run maintenance as pgjobs_maintain does, or never run it. By default, a worker "
+            "runs it while no such process does, except with --until-empty.",
         )
         parser.add_argument(
             "--reload",
@@ -155,16 +157,26 @@ class Command(ServiceCommand):
             return self._run(worker_options, options)
 
     def _run(self, worker_options: WorkerOptions, options: dict[str, Any]) -> Exit:
+        maintenance = _choose_maintenance(options)
         if options["processes"] is None:
             start_liveness(options["alive_file"])
             return run_worker(
                 worker_options,
-                maintains=options["maintain"],
+                maintenance=maintenance,
                 reloads=options["reload"],
                 owns_process=self.owns_process,
             )
         start_liveness()
-        return supervise(options["processes"], worker_options, maintains=options["maintain"])
+        return supervise(options["processes"], worker_options, maintenance=maintenance)
+
+
+def _choose_maintenance(options: dict[str, Any]) -> MaintenanceMode:
+    if options["maintain"] is not None:
+        return MaintenanceMode.DEDICATED if options["maintain"] else MaintenanceMode.OFF
+    # These workers should run the jobs that they were given, and no scheduled ones besides.
+    if options["until_empty"] or is_test_run():
+        return MaintenanceMode.OFF
+    return MaintenanceMode.STAND_IN
 
 
 def _read_excluded_queues(options: dict[str, Any]) -> list[str]:

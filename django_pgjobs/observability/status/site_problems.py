@@ -82,7 +82,12 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
     if vitals.leader_id is None:
         yield build_problem(
             _("The maintenance process is not running."),
-            remedy(_("Start it with `manage.py pgjobs_maintain`.")),
+            remedy(
+                _(
+                    "A worker runs it unless its options or role prevent that. Start one, or "
+                    "`manage.py pgjobs_maintain`."
+                )
+            ),
             kind=Kind.MAINTENANCE,
         )
     if vitals.overdue:

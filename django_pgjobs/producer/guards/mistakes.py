@@ -80,8 +80,8 @@ def _warn_if_no_worker(db: str) -> None:
         live = JobWorker.objects.filter(heartbeat_at__gt=Now() - get_settings().lease_duration)
         if not live.using(db).exists():
             logger.warning(
-                "No worker is running, so jobs wait. Start manage.py pgjobs_worker --maintain, "
-                "or celery worker for Celery tasks."
+                "No worker is running, so jobs wait. Start manage.py pgjobs_worker, or celery "
+                "worker for Celery tasks."
             )
 
 

@@ -199,6 +199,7 @@ SELECT (
         SELECT maintenance_leader.leader_id
         FROM maintenance_leader
         WHERE maintenance_leader.expires_at > clock_timestamp() - %(lost_after)s::interval
+        ORDER BY maintenance_leader.expires_at DESC
         LIMIT 1
     ) AS leader_id,
     (

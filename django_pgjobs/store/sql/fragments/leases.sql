@@ -1,4 +1,4 @@
--- The fencing check, and what else depends on a job's current claim.
+-- The fencing check, what else depends on a job's current claim, and the lease of the maintenance leader.
 
 -- is_owned_by(job, claim, worker): the fencing check. `claim` has the `id` and `fence_token` that the worker was given.
 @has_id(@job, @claim.id)
@@ -37,4 +37,13 @@ RETURNING kept.job_id
 EXISTS (
     SELECT FROM job_workers AS newer
     WHERE newer.started_at > @worker.heartbeat_at AND newer.queues && @worker.queues
+)
+
+-- is_open_to(lease, candidate, term): whether a row of maintenance_leader is the candidate's own, or has expired.
+(
+    @lease.leader_id = @candidate
+    OR @lease.expires_at < clock_timestamp()
+    -- An expiry this far ahead means that the clock was set back. If the leader has died, don't wait until
+    -- the clock catches up.
+    OR @lease.expires_at > clock_timestamp() + 2 * @term
 )
