@@ -217,7 +217,7 @@ def test_a_stored_name_is_neither_imported_nor_called():
     assert "this" not in sys.modules
 
 
-def test_an_older_worker_requeues_a_job_with_a_recorded_failure():
+def test_a_recorded_failure_cannot_be_read_as_a_value():
     with pytest.raises(EncryptionKeyMissing):
         decrypt_arguments({"a": json.loads(FAILED)}, job_name="job 1", tenant_id=0)
 
