@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from typing import Any, Final, TypeVar, cast, overload
+from typing import Any, Final, TypeVar
 
 from django.db import connections
 from django.db.models import QuerySet
@@ -88,23 +88,9 @@ def find_batches(actor: Actor, wanted: JobFilter, *, size: int = BATCH) -> Itera
         raise ShardUnavailable(errors)
 
 
-@overload
-def count_matching(actor: Actor, wanted: JobFilter) -> int: ...
-
-
-@overload
-def count_matching(wanted: JobFilter) -> int: ...
-
-
-@on_all_shards  # type: ignore[misc]
-def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
-    """Return the number of jobs in the actor's tenant scope that match a filter.
-
-    Without an actor, as in ``count_matching(wanted)``, count the jobs of all tenants.
-    """
-    if wanted is None:
-        wanted = cast(JobFilter, actor)
-        actor = None
+@on_all_shards
+def count_matching(actor: Actor, wanted: JobFilter) -> int:
+    """Return the number of jobs in the actor's tenant scope that match a filter."""
     batches = search(get_connection(), wanted, tenants=tenant_scope(actor))
     return sum(len(batch.ids) for batch in batches)
 
