@@ -370,6 +370,16 @@ class MaintenanceLeader(InternalModel):
         db_table = "maintenance_leader"
 
 
+class MaintenanceState(InternalModel):
+    id = models.SmallIntegerField(primary_key=True)
+    stand_in_since = models.DateTimeField(null=True)
+    stand_in_seen_at = models.DateTimeField(null=True)
+    files_swept_at = models.DateTimeField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_maintenance"
+
+
 class OutputPiece(InternalModel):
     pk = models.CompositePrimaryKey("job_id", "claim", "number")
     job_id = models.BigIntegerField()

@@ -40,13 +40,30 @@ CREATE UNLOGGED TABLE job_workers (
 
 -- Which maintenance process is the leader.
 --
--- A row works behind a pooler in transaction mode, where a session lock would not.
+-- A row works behind a pooler in transaction mode, where a session lock would not. Dedicated maintenance competes for
+-- the row named `maintenance`, and stand-ins for `stand-in`.
 CREATE UNLOGGED TABLE maintenance_leader (
     name        text        NOT NULL,
     leader_id   text        NOT NULL,
     expires_at  timestamptz NOT NULL,
 
     CONSTRAINT maintenance_leader_pkey PRIMARY KEY (name)
+);
+
+-- What maintenance has to remember across restarts and crashes.
+--
+-- Written by maintenance.
+CREATE TABLE pgjobs_maintenance (
+    id                smallint    NOT NULL DEFAULT 1,
+    -- The start of the week for which stand-ins keep all history. A time without a stand-in postpones it, and
+    -- dedicated maintenance clears it.
+    stand_in_since    timestamptz,
+    stand_in_seen_at  timestamptz,
+    -- When the last daily sweep of the argument files began.
+    files_swept_at    timestamptz,
+
+    CONSTRAINT pgjobs_maintenance_pkey PRIMARY KEY (id),
+    CONSTRAINT pgjobs_maintenance_id CHECK (id = 1)
 );
 
 -- The latest database health check.
