@@ -56,9 +56,8 @@ from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.lending import borrow_instead_of
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
-from ..store.environment import explain_environment_mismatch
+from ..store.environment import is_foreign
 from ..store.execute import expecting_no_rows
-from ..store.origin import read_provenance
 from ..translation import gettext as _
 from .alert import Alert
 from .channels import configured_channels, list_problem_channels, request
@@ -234,20 +233,12 @@ class Watcher:
         _log_alerts(self._outages.note_success(self._term))
 
     def _is_own_database(self, connection: psycopg.Connection[Any]) -> bool:
-        """Return whether this site may run the jobs. Each connection is checked once.
-
-        Raises:
-            psycopg.Error: the tables that tell are missing, which counts as an outage.
-        """
-        if connection is self._accepted_connection:
-            return True
-        settings = self._settings
-        problem = explain_environment_mismatch(connection, settings.database, settings.environment)
-        if problem is None:
+        """Return whether this site may run the jobs. Each connection is checked once."""
+        if connection is not self._accepted_connection:
+            if is_foreign(connection, self._settings.database, self._settings.environment):
+                return False
             self._accepted_connection = connection
-        elif read_provenance(connection).is_incomplete:
-            raise psycopg.OperationalError(problem)
-        return problem is None
+        return True
 
     def _check_as_holder(
         self,

@@ -6,6 +6,8 @@ processes that use them. In a database without a mark, the origin decides: see o
 
 from __future__ import annotations
 
+import psycopg
+
 from .execute import Executor, JobId, fetch_value, fetch_values
 from .origin import read_provenance
 
@@ -44,6 +46,18 @@ def _explain_provenance(connection: Executor, alias: str) -> str | None:
             "pgjobs_environment --clear."
         )
     return None
+
+
+def is_foreign(connection: Executor, alias: str, environment: str) -> bool:
+    """Return whether a database is a copy, or belongs to another environment.
+
+    Raises:
+        psycopg.OperationalError: the table that would tell is missing or incomplete.
+    """
+    problem = explain_environment_mismatch(connection, alias, environment)
+    if problem and read_provenance(connection).is_incomplete:
+        raise psycopg.OperationalError(problem)
+    return problem is not None
 
 
 def find_original(connection: Executor) -> str:

@@ -37,14 +37,18 @@ _REFUSALS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Table:
+class OriginTable:
+    """Whether ``pgjobs_origin`` is there with its key, and what this role may do with it."""
+
     is_complete: bool
     may_read: bool
     may_write: bool
 
 
 @dataclass(frozen=True, slots=True)
-class _Row:
+class Comparison:
+    """The stored cluster and name, and how this database compares with the origin."""
+
     cluster_id: str
     database_name: str
     has_same_name: bool
@@ -71,13 +75,12 @@ def read_provenance(connection: Executor) -> Provenance:
     # A test database may be a clone, or have a fixture from dumpdata.
     if is_test_run():
         return Provenance()
-    table = _inspect_origin_table(connection)
+    table = inspect_origin_table(connection)
     if not table.is_complete:
         return Provenance(is_incomplete=True)
-    rows = fetch_rows(connection, "observe/compare_origin", {}, _Row) if table.may_read else []
-    if not rows:
+    row = compare_origin(connection) if table.may_read else None
+    if row is None:
         return Provenance()
-    (row,) = rows
     if row.has_same_storage:
         return Provenance(is_original=True)
     if row.has_same_name and row.cluster_id == read_cluster_id(connection):
@@ -87,7 +90,7 @@ def read_provenance(connection: Executor) -> Provenance:
 
 def may_store_origin(connection: Executor) -> bool:
     """Return whether to store the origin: this role may, and this is not a test run."""
-    return not is_test_run() and _inspect_origin_table(connection).may_write
+    return not is_test_run() and inspect_origin_table(connection).may_write
 
 
 def store_origin(connection: Executor) -> None:
@@ -110,5 +113,12 @@ def read_cluster_id(connection: Executor) -> str:
             return f"{cursor.connection.info.host}:{cursor.connection.info.port}"
 
 
-def _inspect_origin_table(connection: Executor) -> _Table:
-    return fetch_row(connection, "observe/inspect_origin_table", {}, _Table)
+def compare_origin(connection: Executor) -> Comparison | None:
+    """Compare this database with the origin, or return None if there is none."""
+    rows = fetch_rows(connection, "observe/compare_origin", {}, Comparison)
+    return rows[0] if rows else None
+
+
+def inspect_origin_table(connection: Executor) -> OriginTable:
+    """Read the state of the table from the catalog, which needs no privilege."""
+    return fetch_row(connection, "observe/inspect_origin_table", {}, OriginTable)

@@ -20,7 +20,7 @@ def test_a_restricted_worker_refuses_a_copy(
     granted, role, command, outside_tests, django_db_blocker
 ):
     owner = granted.url_as("owner")
-    execute(owner, "SELECT pgjobs_enqueue('tests.app.jobs.noop')")
+    execute(owner, "SELECT pgjobs_enqueue('tests.noop')")
     run_command(granted, "worker", "pgjobs_worker", "--until-empty")
     assert execute(owner, "TABLE pgjobs_origin") == []
 
