@@ -107,7 +107,7 @@ def _find_misfits(
     )
     # Whether an object can be built depends on its data. Otherwise only the names matter.
     groups = _group_by(rows, _argument_data if takes_objects else _argument_names).values()
-    misfits = defaultdict(list)
+    misfits: dict[str, list[CronSchedule]] = defaultdict(list)
     for group in groups:
         if error := _find_argument_error(definition, group[0]):
             misfits[str(error)] += group
@@ -117,8 +117,8 @@ def _find_misfits(
     )
     for problem, group in misfits.items():
         # Only the user can repair them, so name each.
-        labels = ", ".join(map(_label, group))
-        yield from _with_subject(group, [f"{text} {problem} [{labels}]"])
+        affected = _("Affected schedules: %(names)s") % {"names": ", ".join(map(_label, group))}
+        yield from _with_subject(group, [f"{text} {problem}\n\t{affected}"])
 
 
 def _label(row: CronSchedule) -> str:
