@@ -87,6 +87,18 @@ TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES":
 # The intervals are short so that you can watch a crashed worker's jobs recover within seconds.
 # In production, use the defaults.
 PGJOBS = {
+    "EMAIL_QUEUE": "email",
+    "RELEASE": env.str("RELEASE", default=""),
+    "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
+    "TENANT_NAMES": "example_project.shop.models.merchant_names",
+    # Set this to "parent" if OpenTelemetry is configured, for example by opentelemetry-instrument.
+    "TRACING": env.str("SHOP_TRACING", default=None),
+    "LEASE_DURATION": timedelta(seconds=6),
+    "HEARTBEAT_INTERVAL": timedelta(seconds=2),
+    "REAPER_INTERVAL": timedelta(seconds=1),
+    "BACKOFF_BASE": timedelta(seconds=1),
+    "POLL_INTERVAL": timedelta(milliseconds=200),
+    "SHUTDOWN_TIMEOUT": timedelta(seconds=15),
 }
 
 # How long after an order the customer is asked for a review. A real shop would wait a week.
