@@ -48,7 +48,7 @@ def run(context: Context) -> None:
 
 def _count_ours(context: Context) -> None:
     cases = {
-        "django-pgjobs": ([], None),
+        "django-pgjobs --no-maintain": ([], None),
         "with --maintain": (["--maintain"], None),
         "and an unserved backlog": (["--maintain", "--queues=default"], _fill_unserved),
         "and waiting workflows": (["--maintain"], _fill_waiting),

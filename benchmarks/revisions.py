@@ -75,6 +75,9 @@ class Side:
     def __init__(self, stack: ExitStack, checkout: Path, url: str) -> None:
         self.url = url
         self._checkout = checkout
+        # On both sides, only a worker with --maintain runs maintenance.
+        manual = (checkout / "docs/reference/commands.md").read_text(encoding="utf-8")
+        self._options = ["--no-maintain"] if "--no-maintain" in manual else []
         self._variables = {
             "DATABASE_URL": url,
             "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
@@ -94,7 +97,7 @@ class Side:
     ) -> AbstractContextManager[subprocess.Popen[str]]:
         """Run a worker during a block. With a ``log``, it writes a line there for each job."""
         return running(
-            python("-m", "django", "pgjobs_worker", *options),
+            python("-m", "django", "pgjobs_worker", *self._options, *options),
             environment=self._variables | ({"BENCHMARK_LOG_LEVEL": "INFO"} if log else {}),
             output=log,
             checkout=self._checkout,

@@ -115,7 +115,7 @@ def worker(
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
     Args:
-        options: of the command.
+        options: of the command. Only with ``--maintain`` does the worker run maintenance.
         settings: of PGJOBS.
         waits: file in which handlers record how long their jobs waited.
         program: arguments of the interpreter, before the command.
@@ -134,7 +134,7 @@ def worker(
     }
     if url:
         environment["DATABASE_URL"] = url
-    command = [interpreter, *program, "pgjobs_worker", *options]
+    command = [interpreter, *program, "pgjobs_worker", "--no-maintain", *options]
     with running(command, environment=environment, output=log) as child:
         yield child
 

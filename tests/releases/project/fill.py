@@ -35,7 +35,11 @@ def enqueue(job, label, at_first=None, arguments=None, **options):
 
 def work_until(condition, *options):
     """Run a worker until a SQL condition holds, and kill it."""
+    from payroll.jobs import VERSION
+
     command = [sys.executable, "-m", "django", "pgjobs_worker", *options]
+    if VERSION >= (0, 15):
+        command.append("--no-maintain")
     with subprocess.Popen(command, env=os.environ | {"FILLING": "1"}, stdout=sys.stderr) as worker:
         try:
             deadline = monotonic() + 60
