@@ -32,7 +32,7 @@ def test_a_forgotten_transaction_is_found_with_the_sql_that_ends_it(
 
 
 def test_the_page_says_how_to_start_the_maintenance_process(viewer):
-    assert "pgjobs_worker --maintain" in viewer.get(url("databasestate")).content.decode()
+    assert "pgjobs_worker" in viewer.get(url("databasestate")).content.decode()
 
 
 def test_the_page_needs_a_permission(client_of):

@@ -26,7 +26,7 @@ def test_two_workers_report_a_missing_maintenance_process_once(processes, connec
     send_alerts(processes, smtp)
     durations = {"ALERT_INTERVAL": 0.25}
     for _ in range(2):
-        processes.start("pgjobs_worker", durations=durations)
+        processes.start("pgjobs_worker", "--no-maintain", durations=durations)
 
     def about_maintenance():
         # On a busy machine a worker may also be late, and other tests' sessions are visible.

@@ -154,7 +154,7 @@ def test_a_transaction_stays_open(site, on_call):
 
 
 def test_maintenance_is_not_running(site, on_call):
-    site.worker()
+    site.worker("--no-maintain")
     on_call.shell("send_mail.using(after=send_mail.enqueue()).enqueue()")
 
     problem = on_call.paged("maintenance process is not running")

@@ -46,7 +46,7 @@ class Site:
     def start(self):
         """Start the worker, unless it is running."""
         self.worker = self.worker or Forked(
-            ["pgjobs_worker", "--skip-checks"], {}, self.folder / "worker.log"
+            ["pgjobs_worker", "--skip-checks", "--no-maintain"], {}, self.folder / "worker.log"
         )
 
     def wait_for(self, expected, ids):

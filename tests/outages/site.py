@@ -50,7 +50,7 @@ class Site:
         self.injectors = injectors
         self.processes = {}
         self._commands = {
-            WORKER: ["pgjobs_worker", "--skip-checks", "--pool", pool],
+            WORKER: ["pgjobs_worker", "--skip-checks", "--no-maintain", "--pool", pool],
             MAINTENANCE: ["pgjobs_maintain", "--skip-checks"],
         }
 

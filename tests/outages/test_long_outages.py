@@ -96,7 +96,7 @@ def let_pass(seconds):
     ("durations", "outage", "lag"), [(SCALED, 15, 0), (UNSCALED, 120, 15)], ids=["scaled", "real"]
 )
 def test_a_failover_repeats_only_an_exclusive_job(site, durations, outage, lag):
-    site.worker = site.processes.worker(durations=durations)
+    site.worker = site.processes.worker("--no-maintain", durations=durations)
     once = site.run("export", "backup", "charge", "fetch", "mail", "mail", "mail")
     exclusive = site.run("rebuild")
     # Exclusive too, and in its second attempt, but it finishes as the outage begins.
@@ -126,7 +126,7 @@ def test_a_failover_repeats_only_an_exclusive_job(site, durations, outage, lag):
 @pytest.mark.parametrize("tolerance", [None, 10])
 def test_outcomes_wait_beside_a_stuck_call_for_longer_than_a_shutdown_may_take(site, tolerance):
     site.configure(OUTAGE_TOLERANCE=tolerance)
-    site.worker = site.processes.worker(durations=SCALED)
+    site.worker = site.processes.worker("--no-maintain", durations=SCALED)
     *mails, stuck = site.run("mail", "mail", "fetch")
 
     standby = site.lose_primary()
@@ -146,7 +146,7 @@ def test_outcomes_wait_beside_a_stuck_call_for_longer_than_a_shutdown_may_take(s
 @pytest.mark.parametrize("tolerance", [None, 300])
 def test_a_worker_that_is_cut_off_exits_to_end_a_stuck_job_of_a_group(site, tolerance):
     site.configure(OUTAGE_TOLERANCE=tolerance)
-    site.worker = site.processes.worker(durations=SCALED)
+    site.worker = site.processes.worker("--no-maintain", durations=SCALED)
     site.run("fetch", group="account")
     site.run("mail")
 
@@ -158,7 +158,7 @@ def test_a_worker_that_is_cut_off_exits_to_end_a_stuck_job_of_a_group(site, tole
 
 @pytest.mark.parametrize("durations", [SCALED, UNSCALED], ids=["scaled", "real"])
 def test_a_worker_that_was_cut_off_alone_stops_its_handler_and_records_nothing(site, durations):
-    site.worker = site.processes.worker(durations=durations)
+    site.worker = site.processes.worker("--no-maintain", durations=durations)
     running, finished = site.run("export", "fetch")
 
     site.address.darken()

@@ -45,7 +45,7 @@ def test_a_new_project_is_told_how_to_start(operator, overview_url):
 
     (problem,) = texts_of(page)
     assert "maintenance" in problem
-    assert "manage.py pgjobs_worker --maintain" in page.text
+    assert "manage.py pgjobs_worker" in page.text
 
 
 @pytest.mark.slow

@@ -172,7 +172,7 @@ def test_counting_changes_nothing(small_parts):
     factories.dead_job(job_name="b")
 
     assert operations.count_matching(None, UnsuccessfulFilter(job="a")) == 7
-    assert operations.count_matching(UnsuccessfulFilter(job="b")) == 1
+    assert operations.count_matching(None, UnsuccessfulFilter(job="b")) == 1
     assert CompletedJob.objects.count() == 8
 
 
