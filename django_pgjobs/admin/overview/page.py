@@ -176,7 +176,7 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
         with_fixes = [(problem, None) for problem in _visible_problems(locks, request)]
     # An empty list of problems isn't enough, because some may be hidden from this user.
     is_healthy = health is not None and not health.problems
-    if may_query_more and with_timeout(lambda: find_original(get_connection())):
+    if may_query_more and with_timeout(lambda: bool(find_original(get_connection()))):
         with_fixes.insert(0, (_copy_problem(), None))
         is_healthy = False
     return {
