@@ -73,6 +73,29 @@ def count_spare_threads(
     return 1 if smallest > count_threads(settings, jobs, settings.concurrency) else 0
 
 
+def fit_threads(
+    connections: int, threads: int, loop_threads: int, *, is_default: bool, is_loop_default: bool
+) -> tuple[int, int]:
+    """Lower the default numbers of threads, so that each can hold one of ``connections``.
+
+    Return the size of the thread pool, and the number of the event loop's threads for the ORM. If
+    both are defaults, the loop gets at most half of the connections. Neither drops to zero.
+
+    Args:
+        loop_threads: 0 if no job runs in the event loop.
+        is_default: Whether ``threads`` is a default, and so may be lowered.
+        is_loop_default: The same for ``loop_threads``.
+    """
+    if is_loop_default:
+        room = connections - threads
+        if is_default:
+            room = max(room, connections // 2)
+        loop_threads = min(loop_threads, max(1, room))
+    if is_default:
+        threads = min(threads, max(1, connections - loop_threads))
+    return threads, loop_threads
+
+
 def count_threads(settings: PgJobsSettings, jobs: Iterable[JobDefinition], threads: int) -> int:
     """Return the size that Django's connection pool needs: ``threads`` plus the event loop's."""
     has_loop = any(job.is_async and job.pool in {None, ASYNC} for job in jobs)

@@ -2,7 +2,8 @@
 
 *Spare* threads are a few threads beyond the thread pool, for jobs that would otherwise wait behind
 a full pool of other jobs (claim/by_name.py). With ``FOLLOW_MEMORY_LIMIT``, a pool whose size
-nobody has chosen *shrinks* to fit the available memory.
+nobody has chosen *shrinks* to fit the available memory. Default numbers of threads also fit
+Django's connection pool, where a job would otherwise time out waiting for a connection.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from dataclasses import dataclass, replace
 from math import ceil
 from typing import Final
 
-from ..conf import PgJobsSettings, get_shards
+from ..conf import PgJobsSettings, get_shards, is_set
 from ..definitions.definition import queue_problems
 from ..definitions.pools import (
     ASYNC,
@@ -23,6 +24,7 @@ from ..definitions.pools import (
     THREADS,
     count_spare_threads,
     count_threads,
+    fit_threads,
 )
 from ..definitions.registry import Registry
 from ..parsing import parse_list, short_repr
@@ -111,6 +113,29 @@ class WorkerOptions:
             for alias in dict.fromkeys([*own_aliases, *self.shards_to_steal_from])
         ]
 
+    def fit_connection_pools(self, registry: Registry) -> WorkerOptions:
+        """Return the options with no more default threads than Django's pools have connections."""
+        pool_sizes = read_pool_sizes().values()
+        if not pool_sizes:
+            return self
+        # A worker in a web process leaves a connection for requests.
+        connections = min(pool_sizes) - (1 if self.is_embedded_default else 0)
+        wanted = self.sizes[THREADS]
+        threads, loop_threads = fit_threads(
+            connections,
+            wanted,
+            count_threads(self.settings, registry, 0),
+            is_default=self.is_concurrency_default or self.is_embedded_default,
+            is_loop_default=not is_set("ASYNC_THREADS"),
+        )
+        return replace(
+            self,
+            concurrency=threads if threads < wanted else self.concurrency,
+            settings=replace(
+                self.settings, async_threads=loop_threads or self.settings.async_threads
+            ),
+        )
+
     def count_spare_threads(self, registry: Registry) -> int:
         """Return the number of threads beyond the size of the thread pool."""
         if self.is_embedded_default:
@@ -140,8 +165,9 @@ class WorkerOptions:
 
     def count_threads(self, registry: Registry) -> int:
         """Return how many threads of the worker's own process may hold a Django connection."""
-        threads = self.sizes[THREADS] + self.count_spare_threads(registry)
-        return count_threads(self.settings, registry, threads)
+        fitted = self.fit_connection_pools(registry)
+        threads = fitted.sizes[THREADS] + fitted.count_spare_threads(registry)
+        return count_threads(fitted.settings, registry, threads)
 
     @property
     def sizes(self) -> dict[str, int]:
@@ -219,6 +245,7 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     thread or process may add a Django connection, assuming that handlers use one database.
     """
     per_child = 1
+    options = options.fit_connection_pools(registry)
     if extension := find_extension(registry):
         options = extension.adapt(options)
         per_child += extension.connections_per_child

@@ -10,8 +10,8 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors, sql
 
-from ...conf import PgJobsSettings, has_concurrency_key
-from ...definitions.pools import count_spare_threads, count_threads
+from ...conf import PgJobsSettings, has_concurrency_key, is_set
+from ...definitions.pools import count_spare_threads, count_threads, fit_threads
 from ...definitions.registry import registry
 from ...store.connections.backends import read_pool_sizes
 from ...store.connections.sessions import SessionOptions, connect
@@ -199,10 +199,17 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
 def _check_pools(settings: PgJobsSettings) -> Check:
     """Compare Django's connection pools with a worker that is started without options."""
     sizes = read_pool_sizes()
-    spare = count_spare_threads(
-        settings, sizes.values(), registry, is_default=not has_concurrency_key()
+    is_default = not has_concurrency_key()
+    spare = count_spare_threads(settings, sizes.values(), registry, is_default=is_default)
+    loop_threads = count_threads(settings, registry, 0)
+    fitted = fit_threads(
+        min(sizes.values(), default=settings.concurrency + loop_threads),
+        settings.concurrency,
+        loop_threads,
+        is_default=is_default,
+        is_loop_default=not is_set("ASYNC_THREADS"),
     )
-    threads = count_threads(settings, registry, settings.concurrency + spare)
+    threads = sum(fitted) + spare
     findings = [
         Finding(
             _(

@@ -133,7 +133,7 @@ def test_a_failover_replaces_every_connection_of_djangos_pool(new_slot, configur
         (True, [], [("default", 4, 7)]),
         ({"min_size": 7}, [], []),
         ({"min_size": 2, "max_size": 7}, [], []),
-        ({"max_size": 7}, declaring(is_async=True), [("default", 7, 11)]),
+        ({"max_size": 7}, declaring(is_async=True), [("default", 7, 8)]),
     ],
 )
 def test_a_worker_warns_of_a_pool_smaller_than_its_threads(
@@ -147,8 +147,14 @@ def test_a_worker_warns_of_a_pool_smaller_than_its_threads(
     assert [record.args for record in caplog.records] == warned
 
 
-@pytest.mark.parametrize(("size", "is_found"), [(9, True), (17, False)])
-def test_the_doctor_finds_a_pool_smaller_than_the_threads(configure, size, is_found):
+@pytest.mark.parametrize(
+    ("size", "chosen", "is_found"),
+    [(9, {"CONCURRENCY": 10}, True), (17, {"CONCURRENCY": 10}, False), (9, {}, False)],
+)
+def test_the_doctor_finds_a_pool_smaller_than_the_threads(
+    configure, settings, size, chosen, is_found
+):
+    settings.PGJOBS = chosen
     configure(CONN_MAX_AGE=0, OPTIONS={"pool": {"min_size": 1, "max_size": size}})
 
     try:
