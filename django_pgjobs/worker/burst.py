@@ -1,4 +1,4 @@
-"""Burst mode: what a worker with ``--until-empty`` does about the jobs that limits block."""
+"""Burst mode: how ``--until-empty`` exits, and what it does about the jobs that limits block."""
 
 from __future__ import annotations
 
@@ -9,11 +9,23 @@ from datetime import timedelta
 from typing import Final
 
 from ..store.claim import LimitedJobs
+from .pools.pool import PoolGroup
+from .pools.processes import ProcessPool
+from .shutdown import ExitReason
 
 logger = logging.getLogger("django_pgjobs.worker")
 
 #: The longest wait for a rate limit: one minute, and a second of slack.
 _LONGEST_WAIT: Final = timedelta(seconds=61)
+
+
+def judge_burst(pools: PoolGroup, *, dead_jobs: int) -> ExitReason:
+    """Return the exit reason of a worker that has run out of jobs, or was asked to stop."""
+    # A job without a process is requeued with a delay, so the queue only looks empty.
+    if any(isinstance(pool, ProcessPool) and pool.has_lacked_process for pool in pools):
+        logger.error("Some jobs were requeued, because no child process could be started.")
+        return ExitReason.FAILED
+    return ExitReason.JOBS_DIED if dead_jobs else ExitReason.ASKED
 
 
 def seconds_until_room(limited: Iterable[LimitedJobs]) -> float | None:

@@ -45,7 +45,8 @@ class ExitReason(Enum):
     ISOLATED = 1
     #: Too many handlers, the event loop or one of the worker's own threads have hung.
     STUCK = 3
-    #: A startup hook has failed, or one of the worker's own threads has died.
+    #: A startup hook has failed, or one of the worker's own threads has died. With
+    #: --until-empty, also: no child process could be started for a job.
     FAILED = 4
     #: With --until-empty, some jobs became dead.
     JOBS_DIED = 5

@@ -35,7 +35,7 @@ from ..store.claim import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt, format_jobs
-from .burst import report_left_behind, seconds_until_room
+from .burst import judge_burst, report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, ShardRoundRobin
 from .database_worker import DatabaseWorker, SharedParts
 from .extensions import find_extension
@@ -85,6 +85,7 @@ class Worker:
         read_statements()
         require_scrubbing()
         self.worker_id = WorkerId(new_process_id() + self._id_suffix)
+        options = options.fit_connection_pools(registry)
         self._extension = find_extension(registry)
         if self._extension:
             options = self._extension.adapt(options)
@@ -274,8 +275,8 @@ class Worker:
         if self._extension:
             self._extension.worker_stopped()
         log_in_thread(logging.INFO, "worker stopped: worker=%s", self.worker_id)
-        if self._options.until_empty and reason is ExitReason.ASKED and self._dead_job_count:
-            return ExitReason.JOBS_DIED
+        if self._options.until_empty and reason is ExitReason.ASKED:
+            return judge_burst(self._pools, dead_jobs=self._dead_job_count)
         return reason
 
     def _log_start(self) -> None:

@@ -10,7 +10,7 @@ from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
-from tests.acceptance.jobs import enqueue_late, quick
+from tests.acceptance.jobs import enqueue_late, gated_apart, quick
 from tests.app.jobs import fail, noop
 from tests.fixtures.workers import wait_until
 
@@ -42,6 +42,18 @@ def test_the_exit_code_says_that_a_job_has_died(processes):
     worker = processes.start("pgjobs_worker", "--until-empty")
 
     assert worker.wait() == 5, worker.output()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("needs_child", "code"), [(True, 4), (False, 0)])
+def test_the_exit_code_says_that_a_job_got_no_process(processes, tmp_path, needs_child, code):
+    processes.environment["PGJOBS_TEST_BROKEN_PROCESSES"] = "1"
+    job = gated_apart.enqueue(gate=str(tmp_path)) if needs_child else quick.enqueue()
+
+    worker = processes.start("pgjobs_worker", "--until-empty")
+
+    assert worker.wait() == code, worker.output()
+    assert processes.status_of(job.id) == ("retryable" if needs_child else "completed")
 
 
 @pytest.mark.slow

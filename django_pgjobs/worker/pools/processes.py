@@ -80,6 +80,8 @@ class ProcessPool:
         self._is_draining = False
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
+        #: Whether an attempt was ever requeued because no process could be started.
+        self.has_lacked_process = False
 
     @property
     def is_busy(self) -> bool:
@@ -242,6 +244,8 @@ class ProcessPool:
                 # Don't wake another runner for the next suspect: it would need a new process.
                 self._queue_next_suspect()
         # Submit the outcome. If there is none, no process could be started: requeue the job.
+        if attempt.outcome is None and not self._is_draining:
+            self.has_lacked_process = True
         end_from_outside([attempt], requeue_without_process)
         runner.let_child_report()
         runner.recycle_if_needed(attempt)
@@ -253,6 +257,8 @@ class ProcessPool:
             if not self._ready_runners and not self.is_busy:
                 unrunnable = list(self._waiting)
                 self._waiting.clear()
+        if unrunnable:
+            self.has_lacked_process = True
         end_from_outside(unrunnable, requeue_without_process)
         with self._changed:
             self._changed.wait_for(
