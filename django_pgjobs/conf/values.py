@@ -73,8 +73,9 @@ class PgJobsSettings:
     backoff_base: timedelta = timedelta(seconds=2)
     #: Maximum delay before any retry.
     backoff_cap: timedelta = timedelta(hours=1)
-    #: Whether to enforce the quotas set in the admin. This adds a query to each enqueue.
-    quotas: bool = False
+    #: Whether to enforce the quotas set in the admin. While one exists, each enqueue takes
+    #: another query.
+    quotas: bool = True
     #: Maximum size of a job's encoded arguments, and of its result.
     max_payload_bytes: int = 64 * 1024
     #: Alias in ``STORAGES`` for arguments above ``MAX_PAYLOAD_BYTES``. None rejects them.

@@ -83,8 +83,7 @@ class TenantConfig(models.Model):
 class Quota(MaintainedModel):
     """A cap on the enqueue rate or the number of waiting jobs. Enqueues above it are rejected.
 
-    It applies to a tenant, a queue, or a tenant in a queue, and only if ``PGJOBS["QUOTAS"]`` is
-    True.
+    It applies to a tenant, a queue, or a tenant in a queue.
     """
 
     id = models.BigAutoField(primary_key=True)

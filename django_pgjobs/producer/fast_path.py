@@ -28,7 +28,7 @@ from ..store.enqueue import (
 from ..store.gates.admission import assign_positions
 from .guards.mistakes import hint_if_no_worker
 from .guards.privileges import has_insert_functions
-from .guards.quotas import check_quotas
+from .guards.quotas import check_quotas, may_have_quotas
 from .handles.enqueued import EnqueuedJob
 from .inserting import copy_rows, should_use_copy
 from .keys.former_names import copies_under_former_names
@@ -67,7 +67,7 @@ def fast_enqueue(
             transport passes one that selects its connection, and sets the tenant for row-level
             security.
     """
-    if get_settings().quotas:
+    if may_have_quotas(around_queries):
         with around_queries():
             check_quotas([job])
     with around_all():
@@ -131,9 +131,11 @@ def _insert_without_functions(connection: BaseDatabaseWrapper, job: NewJob) -> I
 def needs_only_copy(jobs: Sequence[NewJob]) -> bool:
     """Return whether the pipeline would have nothing to do for these jobs but to copy them."""
     conf = get_settings()
-    if conf.shards or conf.quotas or conf.tracing is not None:
+    if conf.shards or conf.tracing is not None:
         return False
-    return should_use_copy(jobs) and not any(job.is_linked or job.group_key for job in jobs)
+    if not should_use_copy(jobs) or any(job.is_linked or job.group_key for job in jobs):
+        return False
+    return not may_have_quotas()
 
 
 def copy_and_wake(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

@@ -23,7 +23,7 @@ from .enqueue_requests import EnqueueRequest, job_rows, unresolved
 from .gates.late_members import cancel_added_members
 from .gates.links import check_duplicates_are_members
 from .guards.mistakes import hint_if_no_worker, warn_if_got_own_job
-from .guards.quotas import check_quotas
+from .guards.quotas import check_quotas, may_have_quotas
 from .guards.unapplied import warn_if_duplicate_ignored_options
 from .inserting import insert_or_find
 from .keys.key_order import in_key_order
@@ -59,7 +59,7 @@ def run_pipeline(
 
         # 2. Check the quotas. A full queue must not reject a replace that adds no job, so a call
         #    with a replace is checked in stage 4.
-        has_quotas = get_settings().quotas and not are_quotas_checked
+        has_quotas = not are_quotas_checked and may_have_quotas()
         defers_quotas = has_quotas and any(
             is_explicit_replace(request.job) for request in to_write
         )

@@ -6,10 +6,14 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Literal
 
 from .connections.placeholders import bigints
 from .enqueue import NewJob
-from .execute import Executor, fetch_rows, fetch_values
+from .execute import Executor, fetch_rows, fetch_value, fetch_values
+
+#: What a role can learn about quotas. See the statement ``inspect_quota_tables``.
+TableState = Literal["empty", "denied", "hidden", "readable"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,17 @@ def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[ExceededQuo
         "jobs": list(kinds.values()),
     }
     return fetch_rows(connection, "quotas/admit_jobs", params, ExceededQuota)
+
+
+def inspect_quota_tables(connection: Executor) -> TableState:
+    """Return what this role can learn about quotas. No schema or privilege makes this fail."""
+    state: TableState = fetch_value(connection, "quotas/inspect_quota_tables", {})
+    return state
+
+
+def has_quotas(connection: Executor) -> bool:
+    """Return whether this role sees any quota."""
+    return bool(fetch_value(connection, "quotas/has_quotas", {}))
 
 
 def count_pending_jobs(connection: Executor, *, limit: int) -> list[int]:

@@ -251,3 +251,44 @@ RETURNING enqueue_quotas.id
 -- Index   enqueue_counts_age
 @prune_before(enqueue_counts, counted_at, statement_timestamp() - interval '2 minutes')
 RETURNING enqueue_counts.quota_id
+
+
+-- quotas/inspect_quota_tables: tell from the catalog what this role can learn about quotas.
+--
+-- This runs in the caller's transaction, so it must not fail if a table, a column or a privilege is missing.
+--
+-- Returns `state`, which is one of:
+--   empty     no quota exists, or the tables predate admit_jobs;
+--   denied    a quota may exist, but this role may not run admit_jobs;
+--   hidden    a quota may exist that row-level security hides from this transaction;
+--   readable  has_quotas has the answer.
+-- Locks   nothing.
+SELECT CASE
+    WHEN NOT EXISTS (
+        SELECT FROM pg_attribute WHERE attrelid = tables.quotas AND attname = 'backlog_counted_at'
+    ) THEN 'empty'
+    -- A table without pages has never had a row, or was vacuumed after its last one.
+    WHEN pg_relation_size(tables.quotas) + pg_relation_size(tables.tenants) = 0 THEN 'empty'
+    WHEN (
+        has_table_privilege(tables.quotas, 'SELECT')
+        AND has_column_privilege(tables.tenants, 'tenant_id', 'SELECT')
+        AND has_column_privilege(tables.tenants, 'max_enqueue_per_minute', 'SELECT')
+        AND has_table_privilege(tables.counts, 'SELECT')
+        AND has_table_privilege(tables.counts, 'INSERT')
+        AND has_column_privilege(tables.counts, 'jobs', 'UPDATE')
+    ) IS NOT TRUE THEN 'denied'
+    WHEN row_security_active(tables.quotas) AND pg_relation_size(tables.quotas) > 0 THEN 'hidden'
+    WHEN row_security_active(tables.tenants) AND pg_relation_size(tables.tenants) > 0 THEN 'hidden'
+    ELSE 'readable'
+END AS state
+FROM (
+    SELECT to_regclass('enqueue_quotas'), to_regclass('tenant_config'), to_regclass('enqueue_counts')
+) AS tables (quotas, tenants, counts)
+
+
+-- quotas/has_quotas: check whether any quota exists. The rate in tenant_config is one too.
+--
+-- Returns `has_quotas`.
+-- Locks   nothing.
+SELECT EXISTS (SELECT FROM enqueue_quotas)
+    OR EXISTS (SELECT FROM tenant_config WHERE max_enqueue_per_minute IS NOT NULL) AS has_quotas

@@ -41,6 +41,7 @@ from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Rese
 from ..models.job_names import JobPause
 from ..models.steps import JobMessage, JobStep
 from ..parsing import Duration, parse_duration
+from ..producer.guards.quotas import may_have_quotas
 from ..producer.jobs import JobRequest
 from ..schema.gate_names import LIMIT
 from ..schema.job_meta import DEFAULT_BACKOFF, UID
@@ -150,7 +151,7 @@ def _drop_elapsed_rate_limit_uses() -> None:
 
 def recount_quotas() -> None:
     """Update the job counts of all quotas, as the maintenance process does every second."""
-    if not get_settings().quotas:
+    if not may_have_quotas():
         return
     # Clearing counted_at makes every quota due for a count.
     quota_count = Quota.objects.update(counted_at=None)

@@ -12,7 +12,7 @@ from django.db import connections
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.maintenance import maintainer
+from django_pgjobs.maintenance import maintainer, quotas
 from django_pgjobs.store import execute
 from django_pgjobs.store.maintenance.upkeep import find_maintenance_work
 from django_pgjobs.store.sql import statement
@@ -78,6 +78,7 @@ def ticking():
     ticks = Ticks()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(maintainer, "monotonic", lambda: ticks.now)
+        patch.setattr(quotas, "monotonic", lambda: ticks.now)
         patch.setattr(execute, "statement", ticks.record)
         try:
             yield ticks
@@ -205,6 +206,9 @@ WORK = {
         "INSERT INTO bulk_acts (id, act, asked_by, reason, wanted, total, until_id) "
         "VALUES (1, 'cancel', 'anna', '', '{}', 0, 0)",
     ),
+    ("quotas", "pending jobs"): (None, "INSERT INTO enqueue_quotas (max_pending_jobs) VALUES (1)"),
+    ("quotas", "counts"): (None, "INSERT INTO enqueue_counts VALUES (1, now(), 1, 1)"),
+    ("backlogs", "new"): (None, "INSERT INTO enqueue_quotas (max_backlog) VALUES (1)"),
     ("epochs", "many claims"): (None, lambda: count_claims(501)),
     ("epochs", "claim with a kept epoch"): (keep_epoch, _CLAIM),
     ("epochs", "restored running row"): (None, lambda: factories.running_job(epoch=77)),

@@ -324,11 +324,7 @@ VALUES (
 ON CONFLICT (name) DO UPDATE
 SET leader_id = %(leader_id)s::text,
     expires_at = clock_timestamp() + %(term)s::interval
-WHERE leader.leader_id = %(leader_id)s::text
-    OR leader.expires_at < clock_timestamp()
-    -- An expiry this far ahead means that the clock was set back. If the leader has died, don't wait until
-    -- the clock catches up.
-    OR leader.expires_at > clock_timestamp() + 2 * %(term)s::interval
+WHERE @is_open_to(leader, %(leader_id)s::text, %(term)s::interval)
 RETURNING leader.leader_id
 
 
@@ -579,6 +575,9 @@ FROM pending, facts, LATERAL (VALUES
     ('scheduler', EXISTS (SELECT FROM cron_schedules WHERE @is_schedule_due(cron_schedules, statement_timestamp())), NULL),
     ('children', EXISTS (SELECT FROM job_keys WHERE @is_sweep_due(job_keys)), NULL),
     ('bulk acts', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
+    ('quotas', EXISTS (SELECT FROM enqueue_quotas WHERE max_pending_jobs IS NOT NULL)
+        OR (SELECT min(counted_at) FROM enqueue_counts) IS NOT NULL, NULL),
+    ('backlogs', EXISTS (SELECT FROM enqueue_quotas WHERE max_backlog IS NOT NULL), NULL),
     -- A restore without the sequences leaves rows in epochs that don't exist yet.
     ('epochs', @next_value_if(jobs_active, epoch, facts.epoch, status = 'pending') IS NOT NULL
         OR @next_value_if(jobs_active, epoch, facts.running_epoch, locked_at IS NOT NULL) IS NOT NULL,

@@ -24,11 +24,6 @@ pytestmark = pytest.mark.quick
 MINUTE = timedelta(minutes=1)
 
 
-@pytest.fixture(autouse=True)
-def enforced(settings):
-    settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "QUOTAS": True}
-
-
 def is_refused(job=noop) -> bool:
     try:
         job.enqueue()
