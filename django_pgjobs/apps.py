@@ -52,7 +52,9 @@ class PgJobsConfig(AppConfig):
         from .models import ActiveJob, CompletedJob, CronSchedule  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
         from .producer import web_requests  # noqa: F401, PLC0415
+        from .routers import extend_routing  # noqa: PLC0415
 
+        extend_routing()
         for model in (ActiveJob, CompletedJob, CronSchedule):
             add_payload_lookups(model)
 
@@ -137,7 +139,7 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
         # too early.
         if advise_on_error not in (wrappers := connections[alias].execute_wrappers):
             wrappers.insert(0, advise_on_error)
-    if not router.allow_migrate(using, "django_pgjobs"):
+    if not _gets_our_tables(using, plan):
         return
     to_unapply = {
         (migration.app_label, migration.name) for migration, backwards in plan if backwards
@@ -151,6 +153,21 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     if module is None:
         # The project has turned our migrations off, with MIGRATION_MODULES.
         make_tables(connections[using])
+
+
+def _gets_our_tables(alias: str, plan: Sequence[Any]) -> bool:
+    """Decide whether our migrations run in a database, and have Django's routing follow that."""
+    # Only needed when migrating.
+    from .migrations._aliases import must_leave_out  # noqa: PLC0415
+    from .routers import aliases_without_tables  # noqa: PLC0415
+
+    aliases_without_tables.discard(alias)
+    if not router.allow_migrate(alias, "django_pgjobs"):
+        return False
+    if must_leave_out(alias, plan):
+        aliases_without_tables.add(alias)
+        return False
+    return True
 
 
 def _warn_of_unfinished_jobs(alias: str) -> None:
@@ -219,7 +236,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
-    _warn_of_changed_meanings(using, is_flush=is_flush)
+    _warn_of_changed_meanings(using, kwargs.get("plan"))
 
 
 def _number_new_shard(alias: str, verbosity: int) -> None:
@@ -239,29 +256,40 @@ def _number_new_shard(alias: str, verbosity: int) -> None:
         )
 
 
-def _warn_of_changed_meanings(alias: str, *, is_flush: bool) -> None:
-    """Print a warning for each stored key or override whose meaning the new code changes."""
-    # This needs the app registry.
+def _warn_of_changed_meanings(alias: str, plan: Sequence[Any] | None) -> None:
+    """Print a warning of the stored keys, overrides and quotas whose meaning the code changes."""
+    # These need the app registry.
+    from .observability.database.activated_quotas import explain_activated_quotas  # noqa: PLC0415
     from .observability.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
 
     # django-tenants migrates each tenant's schema too, where its router excludes this app.
-    if is_flush or not router.allow_migrate(alias, "django_pgjobs"):
+    if plan is None or not router.allow_migrate(alias, "django_pgjobs"):
         return
     for warning in list_deploy_warnings(alias):
         sys.stderr.write(f"Warning: {warning}\n")
+    if activated := explain_activated_quotas(alias, plan):
+        sys.stderr.write(f"Warning: {activated}\n")
 
 
 def _mark_environment(alias: str, verbosity: int) -> None:
-    """Record the environment that a database belongs to, such as production, if it has none."""
+    """Record whose database this is, such as production's. Warn if it is a copy."""
     # These need the app registry.
-    from .administration.environment import mark_if_unmarked  # noqa: PLC0415
-    from .producer.guards.mistakes import is_test_run  # noqa: PLC0415
+    from .adapters.django_tests import is_test_run  # noqa: PLC0415
+    from .administration.environment import mark_if_unmarked, store_origin_if_used  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
+    from .store.environment import explain_environment_mismatch  # noqa: PLC0415
 
     # A test database belongs to no environment, and may be kept for a run with other settings.
     if is_test_run():
         return
+    environment = get_settings().environment
+    if problem := explain_environment_mismatch(connections[alias], alias, environment):
+        # django-tenants migrates each tenant's schema too, where its router excludes this app.
+        if router.allow_migrate(alias, "django_pgjobs"):
+            sys.stderr.write(f"Warning: {problem}\n")
+        return
     with on_shard(alias):
         is_marked = mark_if_unmarked()
+        store_origin_if_used()
     if verbosity and is_marked:
-        print(f"  Jobs now belong to the environment {get_settings().environment!r}")
+        print(f"  Jobs now belong to the environment {environment!r}")

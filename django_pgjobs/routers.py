@@ -1,18 +1,26 @@
-"""Database router, for projects with a read replica or a separate database for jobs."""
+"""Database routing: a router for a separate job database, and two rules that need no router.
+
+Whatever ``DATABASE_ROUTERS`` says, a running job doesn't read from a replica, and our tables are
+left out of a database that holds no jobs and can't take them. These rules correct the routers'
+answer, which a router can't do, so ``extend_routing`` wraps two methods of ``django.db.router``.
+"""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
-from django.db import connections, router
+from django.db import OperationalError, connections, router
 from django.db.models import Model
 
 from .conf import get_settings, get_shards
 from .definitions.attempts.context import running_job
 
 _APP_LABEL = "django_pgjobs"
+
+#: The PostgreSQL databases that ``migrate``, in this process, has left without our tables.
+aliases_without_tables: Final[set[str]] = set()
 
 
 class PgJobsRouter:
@@ -49,6 +57,60 @@ class PgJobsRouter:
         return db in get_shards() if app_label == _APP_LABEL else None
 
 
+def extend_routing() -> None:
+    """Add our two rules to Django's routing. Calling this again changes nothing."""
+    router.db_for_read = _choose_for_read  # type: ignore[method-assign]
+    router.allow_migrate = _allow_migrate  # type: ignore[method-assign]
+
+
+def _allow_migrate(db: str, app_label: str, **hints: Any) -> bool:
+    if app_label == _APP_LABEL and db in connections:
+        is_unfit = connections[db].vendor != "postgresql" or db in aliases_without_tables
+        # A job database that is unfit must fail, with the reason.
+        if is_unfit and db not in get_shards():
+            return False
+    return bool(type(router).allow_migrate(router, db, app_label, **hints))
+
+
+def _choose_for_read(model: type[Model], **hints: Any) -> str:
+    """Return the routers' choice, or in a running job the primary if they choose its replica."""
+    alias: str = type(router).db_for_read(router, model, **hints)
+    job = running_job()
+    if job is None or not router.routers or _is_our_router_first():
+        return alias
+    try:
+        primary: str = router.db_for_write(model, **hints)
+    except Exception:
+        # The router of a read-only model may raise an exception to refuse writes.
+        return alias
+    if primary == alias or not _is_replica(alias, primary):
+        return alias
+    return primary if _has_table(primary, model, job.id) else alias
+
+
+def _is_our_router_first() -> bool:
+    readers = (candidate for candidate in router.routers if hasattr(candidate, "db_for_read"))
+    return isinstance(next(readers, None), PgJobsRouter)
+
+
+def _is_replica(alias: str, primary: str) -> bool:
+    # Every process imports this module, but only workers get here.
+    from .store.replicas import is_replica  # noqa: PLC0415
+
+    if alias not in connections or primary not in connections:
+        return False
+    try:
+        return is_replica(alias, primary)
+    except OperationalError as error:
+        # Either guess could return wrong rows unnoticed, but a job that fails is retried.
+        error.add_note(
+            f"django-pgjobs could not tell whether database {alias!r} is a replica of "
+            f"{primary!r}. If it is, set DATABASES[{alias!r}]['TEST']['MIRROR'] = {primary!r}, "
+            "and jobs will never connect to it."
+        )
+        raise
+
+
 def _find_primary(model: type[Model], hints: dict[str, Any], job_id: int) -> str | None:
     """Return the database that a model is written to, or None if its table isn't there.
 
@@ -61,19 +123,29 @@ def _find_primary(model: type[Model], hints: dict[str, Any], job_id: int) -> str
     4. Otherwise, return the write database.
     """
     primary = router.db_for_write(model, **hints)
-    if model._meta.managed and router.allow_migrate_model(primary, model):
+    if _is_migrated(primary, model):
         return primary
     writers = [other for other in router.routers if hasattr(other, "db_for_write")]
     if not any(writer.db_for_write(model, **hints) for writer in writers):
         # No router has chosen this database. It is only Django's fallback, the default one.
         return None
-    # A router may send all writes to one database, even those of a warehouse's models. So look for
-    # the table. In doubt, use the primary: a missing table raises an error, but a stale read goes
-    # unnoticed.
+    return primary if _has_table(primary, model, job_id) else None
+
+
+def _is_migrated(alias: str, model: type[Model]) -> bool:
+    return model._meta.managed and router.allow_migrate_model(alias, model)
+
+
+def _has_table(primary: str, model: type[Model], job_id: int) -> bool:
+    """Return whether a write database has a model's table.
+
+    A router may send all writes to one database, even those of a warehouse's models. In doubt,
+    assume the table: a missing one raises an error, but a stale read goes unnoticed.
+    """
     with suppress(Exception):
-        if _lacks_table(primary, model._meta.db_table, job_id):
-            return None
-    return primary
+        if not _is_migrated(primary, model):
+            return not _lacks_table(primary, model._meta.db_table, job_id)
+    return True
 
 
 @lru_cache(maxsize=1024)

@@ -20,6 +20,7 @@ def replica(connection, settings, monkeypatch, django_db_blocker):
     connection.execute("CREATE SCHEMA lagging CREATE TABLE auth_group (LIKE public.auth_group)")
     options = {"options": "-c search_path=lagging"}
     lagging = {**connections["default"].settings_dict, "OPTIONS": options}
+    lagging["TEST"] = {"MIRROR": "default"}
     monkeypatch.setitem(connections.settings, "replica", lagging)
     settings.DATABASE_ROUTERS = [OURS, ReadsFromReplica()]
     Group.objects.create(name="new")
@@ -43,6 +44,12 @@ def results():
     return [run.result for run in run_jobs()]
 
 
+@pytest.fixture(params=[[], [OURS]], ids=["without our router", "with it"])
+def any_routers(request, settings):
+    settings.DATABASE_ROUTERS = [*request.param, ReadsFromReplica()]
+
+
+@pytest.mark.usefixtures("any_routers")
 @pytest.mark.parametrize(
     ("handler", "options"), [(count, {}), (count, {"atomic": True}), (acount, {})]
 )
@@ -53,6 +60,7 @@ def test_only_a_handler_reads_from_the_primary(declare, handler, options):
     assert count() == 0
 
 
+@pytest.mark.usefixtures("any_routers")
 def test_a_chunk_reads_from_the_primary(declare):
     seen = []
 
@@ -66,6 +74,7 @@ def test_a_chunk_reads_from_the_primary(declare):
     assert seen == [1]
 
 
+@pytest.mark.usefixtures("any_routers")
 def test_a_failure_hook_reads_from_the_primary(declare):
     @declare(max_attempts=1, on_failure=declare(count))
     def fail():
@@ -76,6 +85,7 @@ def test_a_failure_hook_reads_from_the_primary(declare):
     assert run_jobs(raise_errors=False)[-1].result == 1
 
 
+@pytest.mark.usefixtures("any_routers")
 def test_a_celery_task_reads_from_the_primary(settings):
     settings.PGJOBS = {"CELERY_APP": f"{__name__}.app"}
     result = count_in_celery.delay()
@@ -93,6 +103,7 @@ app.conf.update(
 count_in_celery = app.task(name="replicas.count", shared=False)(count)
 
 
+@pytest.mark.usefixtures("any_routers")
 def test_a_handler_can_ask_for_the_replica(declare):
     @declare
     def report():
@@ -139,6 +150,31 @@ def test_a_model_is_read_where_it_is_written_if_anywhere(
     settings.DATABASE_ROUTERS = [OURS, own()]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Group._meta, "managed", is_managed)
+
+        assert results() == [alias]
+
+
+@pytest.mark.parametrize(
+    ("own", "is_managed", "table", "alias"),
+    [
+        (ReadsFromReplica, False, "auth_group", "default"),
+        (ReadsFromReplica, False, "sales", "replica"),
+        (RefusesWrites, True, "auth_group", "replica"),
+        (WritesElsewhere, True, "auth_group", "replica"),
+    ],
+)
+def test_without_our_router_a_model_leaves_a_replica_only_for_its_primary(
+    declare, settings, *, own, is_managed, table, alias
+):
+    @declare
+    def route():
+        return router.db_for_read(Group)
+
+    route.enqueue()
+    settings.DATABASE_ROUTERS = [own()]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Group._meta, "managed", is_managed)
+        patch.setattr(Group._meta, "db_table", table)
 
         assert results() == [alias]
 

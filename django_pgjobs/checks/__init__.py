@@ -18,6 +18,7 @@ from django.db import connections, router
 from django.urls import get_resolver
 from django.utils.module_loading import import_string
 
+from ..adapters.django_tests import is_test_run
 from ..celery.moving import checks as celery_checks
 from ..conf import find_function, get_settings, get_shards
 from ..conf.strays import find_stray_settings
@@ -29,7 +30,6 @@ from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
 from ..definitions.tenancy.model import find_name_source
-from ..producer.guards.mistakes import is_test_run
 from ..producer.guards.wrappers import is_wrapped
 from ..shards import on_shard
 from . import commands, decimals, job_settings, libraries, mail  # noqa: F401

@@ -7,6 +7,7 @@ from types import ModuleType
 
 import pytest
 from django.core.checks import run_checks
+from django.test import override_settings
 
 PRELUDE = """
 import functools
@@ -71,11 +72,9 @@ def test_a_decorator_above_job(declare, monkeypatch, source, count):
         ("PG_JOBS", 4, {}, 0),
     ],
 )
-@pytest.mark.usefixtures("original_settings")
-def test_a_setting_outside_pgjobs(settings, name, value, used, count):
-    settings.PGJOBS = used
-    setattr(settings, name, value)
-
-    found = reported("pgjobs.W006")
+def test_a_setting_outside_pgjobs(name, value, used, count):
+    # The fixture would add the suite's own keys to PGJOBS.
+    with override_settings(PGJOBS=used, **{name: value}):
+        found = reported("pgjobs.W006")
 
     assert [name in one and "'CONCURRENCY'" in one for one in found] == [True] * count

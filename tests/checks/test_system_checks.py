@@ -47,7 +47,6 @@ def assert_reported(check_id, *parts):
         assert part in f"{message} {hint}"
 
 
-@pytest.mark.usefixtures("original_settings")
 def test_a_project_without_the_setting_passes(settings):
     settings.PGJOBS = {}
 
