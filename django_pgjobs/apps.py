@@ -121,7 +121,9 @@ def _settings_or_defaults() -> PgJobsSettings:
         return PgJobsSettings()
 
 
-def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> None:
+def _before_migrate(
+    *, using: str, plan: Sequence[Any] = (), verbosity: int = 1, **kwargs: Any
+) -> None:
     """Reject models that clash with our table names; create our tables if migrations are off.
 
     When a project's tests run without migrations, Django creates tables from the models, which
@@ -139,7 +141,7 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
         # too early.
         if advise_on_error not in (wrappers := connections[alias].execute_wrappers):
             wrappers.insert(0, advise_on_error)
-    if not _gets_our_tables(using, plan):
+    if not _gets_our_tables(using, plan, verbosity):
         return
     to_unapply = {
         (migration.app_label, migration.name) for migration, backwards in plan if backwards
@@ -155,7 +157,7 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
         make_tables(connections[using])
 
 
-def _gets_our_tables(alias: str, plan: Sequence[Any]) -> bool:
+def _gets_our_tables(alias: str, plan: Sequence[Any], verbosity: int) -> bool:
     """Decide whether our migrations run in a database, and have Django's routing follow that."""
     # Only needed when migrating.
     from .migrations._aliases import must_leave_out  # noqa: PLC0415
@@ -164,10 +166,12 @@ def _gets_our_tables(alias: str, plan: Sequence[Any]) -> bool:
     aliases_without_tables.discard(alias)
     if not router.allow_migrate(alias, "django_pgjobs"):
         return False
-    if must_leave_out(alias, plan):
-        aliases_without_tables.add(alias)
-        return False
-    return True
+    if not must_leave_out(alias, plan):
+        return True
+    aliases_without_tables.add(alias)
+    if verbosity:
+        print(f"  Database {alias!r} holds no jobs and can't take their tables, so it gets none.")
+    return False
 
 
 def _warn_of_unfinished_jobs(alias: str) -> None:

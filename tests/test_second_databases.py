@@ -84,9 +84,12 @@ def test_another_vendor(add_alias, tmp_path, settings, modules):
     assert "auth.permission" in connections["archive"].creation.serialize_db_to_string()
 
 
-def test_another_encoding(create_database, add_alias):
+def test_another_encoding(create_database, add_alias, capsys):
     add_alias("archive", NAME=create_database(LATIN1))
 
+    call_command("migrate", "django_pgjobs", "0001", database="archive")
+
+    assert "'archive' holds no jobs" in capsys.readouterr().out
     assert_works_without_our_tables()
 
 

@@ -13,6 +13,11 @@ __all__ = ["alias"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("transactional_db")]
 
 
+@pytest.fixture(autouse=True)
+def holds_jobs(alias, settings):
+    settings.PGJOBS = {"DATABASE": alias}
+
+
 def query(alias, sql):
     with connections[alias].cursor() as cursor:
         cursor.execute(sql)
