@@ -10,11 +10,11 @@ from tests.schema.migrating import address_of, alias, migrate, relations
 
 __all__ = ["alias"]
 
-pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("transactional_db")]
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture(autouse=True)
-def holds_jobs(alias, settings):
+def holds_jobs(transactional_db, alias, settings):
     settings.PGJOBS = {"DATABASE": alias}
 
 
