@@ -58,7 +58,7 @@ class TenantConfig(models.Model):
         _("max enqueues per minute"),
         null=True,
         blank=True,
-        help_text=_("Empty for no limit. Enforced only if quotas are turned on."),
+        help_text=_("Empty for no limit."),
     )
     quota_weight = models.IntegerField(
         _("fair-share weight"), default=10, help_text=_("Relative share of workers, 1 to 1000.")

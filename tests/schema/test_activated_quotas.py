@@ -15,7 +15,7 @@ from tests.store.rows import insert
 
 __all__ = ["alias"]
 
-UPGRADE = [(Migration("0054_origin", "django_pgjobs"), False)]
+UPGRADE = [(Migration("0054_defaults", "django_pgjobs"), False)]
 
 
 @pytest.mark.slow

@@ -1,7 +1,8 @@
--- 0054_origin: store which database the jobs run in, so that a copy can be recognized.
+-- 0054_defaults: what the defaults of 0.15 need. Two new tables, and no lost retry.
 --
--- Locks: no existing table.
+-- Locks: no existing table, only the rows of the jobs that it changes.
 
+-- Which database the jobs run in, so that a copy can be recognized.
 CREATE TABLE pgjobs_origin (
     id             smallint NOT NULL DEFAULT 1,
     cluster_id     text     NOT NULL,
@@ -12,8 +13,35 @@ CREATE TABLE pgjobs_origin (
     CONSTRAINT pgjobs_origin_id CHECK (id = 1)
 );
 
--- Every worker reads it, even with the grants of an older release.
+-- Every worker reads it, even with the grants of 0.14.4.
 GRANT SELECT ON pgjobs_origin TO PUBLIC;
+
+-- How long workers have stood in for maintenance, and when it last swept the argument files.
+CREATE TABLE pgjobs_maintenance (
+    id                smallint    NOT NULL DEFAULT 1,
+    stand_in_since    timestamptz,
+    stand_in_seen_at  timestamptz,
+    files_swept_at    timestamptz,
+
+    CONSTRAINT pgjobs_maintenance_pkey PRIMARY KEY (id),
+    CONSTRAINT pgjobs_maintenance_id CHECK (id = 1)
+);
+
+-- Maintenance that doesn't own the tables must keep working. So a role that may be the leader may write this too.
+DO $$
+DECLARE
+    role_name text;
+BEGIN
+    FOR role_name IN
+        SELECT coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC')
+        FROM pg_class
+        CROSS JOIN aclexplode(pg_class.relacl) AS given
+        WHERE pg_class.oid = 'maintenance_leader'::regclass AND given.privilege_type = 'UPDATE'
+    LOOP
+        EXECUTE 'GRANT SELECT, INSERT, UPDATE ON pgjobs_maintenance TO ' || role_name;
+    END LOOP;
+END
+$$;
 
 -- Up to 0.14, a site without DEFAULTS applied expires_at only until a job's first start. Such a site's declarations
 -- have no queue. Its started jobs lose their expiry if is_late_retry would cancel them, now or later.

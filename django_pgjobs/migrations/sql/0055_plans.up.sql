@@ -1,4 +1,4 @@
--- 0056_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0055_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 

@@ -1,3 +1,0 @@
--- Reverses 0054_origin.
-
-DROP TABLE pgjobs_origin;

@@ -1,3 +1,0 @@
--- Reverses 0055_stand_in.
-
-DROP TABLE pgjobs_maintenance;
