@@ -15,13 +15,13 @@ from django.db import DatabaseError, connections
 from django.db.models.signals import post_migrate, post_save, pre_save
 from django.dispatch import receiver
 
+from .adapters.django_tests import is_test_run
 from .conf import MAX_SHARDS, get_shards
 from .definitions.registry import registry
 from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
 from .parsing.tenants import may_be_hash
-from .producer.guards.mistakes import is_test_run
 from .store.maintenance.restores import advance_sequence, list_unwritten_tables
 from .store.shards.ids import FIRST_ID, advance_fence
 

@@ -15,9 +15,9 @@ from django.conf import settings as project
 from django.core.mail import EmailMessage
 
 from .. import signals
+from ..adapters.django_tests import is_test_run
 from ..conf import PgJobsSettings, get_settings
 from ..observability.durations import duration
-from ..producer.guards.mistakes import is_test_run
 from ..translation import gettext as _
 from .alert import Alert
 

@@ -31,10 +31,10 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 from psycopg.pq import TransactionStatus
 
+from ..adapters.django_tests import is_test_run
 from ..conf import get_shards
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.persistence import is_in_transaction
-from ..producer.guards.mistakes import is_test_run
 from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
 from .messages import find_task_id
 

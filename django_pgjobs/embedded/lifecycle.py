@@ -34,10 +34,10 @@ from typing import TYPE_CHECKING, Any, Final
 from asgiref.sync import async_to_sync
 from django.db import OperationalError, connections
 
+from ..adapters.django_tests import is_test_run
 from ..definitions.registry import registry
 from ..observability.database.schema import explain_unusable
 from ..observability.log_relay import relayed_logging
-from ..producer.guards.mistakes import is_test_run
 from ..script_prefix import apply_script_prefix
 from ..sentry import empty_scope
 from ..store.outages import outages_as_operational

@@ -10,11 +10,11 @@ from typing import Any
 from django.conf import settings as django_settings
 from django.core.management.base import CommandError
 
+from ...adapters.django_tests import is_test_run
 from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
 from ...conf import get_settings, has_concurrency_key, is_set
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
-from ...producer.guards.mistakes import is_test_run
 from ...worker.options import (
     WorkerOptions,
     find_memory_per_worker,
@@ -106,8 +106,8 @@ class Command(ServiceCommand):
         parser.add_argument(
             "--until-empty",
             action="store_true",
-            help="Exit when no more jobs are ready to run. The exit code is 5 if a job died, and "
-            "0 otherwise.",
+            help="Exit when no more jobs are ready to run. The exit code is 5 if a job died, 4 "
+            "if no child process could be started, and 0 otherwise.",
         )
         add_shard_option(parser)
         parser.add_argument(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import sys
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import wraps
@@ -15,6 +14,7 @@ from django.core.exceptions import SynchronousOnlyOperation
 from django.db import connections
 from django.db.models.functions import Now
 
+from ...adapters.django_tests import is_test_run
 from ...conf import get_settings
 from ...definitions.attempts.context import running_job
 from ...definitions.registry import registry
@@ -52,11 +52,6 @@ def sync_only(alternative: str = "") -> Callable[[Callable[P, R]], Callable[P, R
         return call
 
     return decorate
-
-
-def is_test_run() -> bool:
-    """Return whether a test runner has called ``setup_test_environment()``."""
-    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
 def hint_if_no_worker() -> None:

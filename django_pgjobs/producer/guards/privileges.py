@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...store.failures import noting_failure
 from ...store.gates.unblocking import may_unblock
 from ...store.roles import (
     databases_with_insert_functions,
@@ -17,8 +15,7 @@ from ...store.roles import (
     may_call_insert,
     may_read_results,
 )
-
-T = TypeVar("T")
+from .uncounted import run_uncounted
 
 #: The cached result of ``may_unblock_jobs`` for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
@@ -42,7 +39,7 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _readers:
-        _readers[connection] = _run_check(wrapper, may_read_results)
+        _readers[connection] = run_uncounted(wrapper, may_read_results)
     return _readers[connection]
 
 
@@ -54,23 +51,13 @@ def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _meta_tables:
-        _meta_tables[connection] = _run_check(wrapper, list_readable_meta)
+        _meta_tables[connection] = run_uncounted(wrapper, list_readable_meta)
     return _meta_tables[connection]
 
 
 def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     """Return whether the functions for single enqueues have been migrated and granted."""
     database = (wrapper.alias, wrapper.settings_dict["NAME"])
-    if database not in databases_with_insert_functions and _run_check(wrapper, may_call_insert):
+    if database not in databases_with_insert_functions and run_uncounted(wrapper, may_call_insert):
         databases_with_insert_functions.add(database)
     return database in databases_with_insert_functions
-
-
-def _run_check(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], T]) -> T:
-    wrapper.close_if_health_check_failed()
-    wrapper.ensure_connection()
-    wrapper.validate_no_broken_transaction()
-    # Query the psycopg connection directly, so that Django doesn't count the query. The result is
-    # cached, so a test's count of queries would depend on the tests before it.
-    with noting_failure(wrapper), wrapper.wrap_database_errors:
-        return check(wrapper.connection)
