@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from ..execute import Executor, execute, fetch_values
+from ..execute import Executor, execute, fetch_value, fetch_values
 
 
 def take_stand_in_lease(
@@ -18,7 +18,7 @@ def take_stand_in_lease(
 def record_standing_in(connection: Executor, *, longest_gap: timedelta) -> timedelta:
     """Note that a stand-in leads. Return how long stand-ins have led, without the longer gaps."""
     params = {"longest_gap": longest_gap}
-    elapsed: timedelta = fetch_values(connection, "maintain/record_standing_in", params)[0]
+    elapsed: timedelta = fetch_value(connection, "maintain/record_standing_in", params)
     return elapsed
 
 

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pytest
 from django.db import connection
 
 from django_pgjobs.store.maintenance import upkeep
+from django_pgjobs.store.maintenance.stand_in import take_stand_in_lease
 from django_pgjobs.store.maintenance.upkeep import resign_leadership, take_leadership
+from django_pgjobs.store.monitoring.workers import read_vitals
 from tests.store import rows
 from tests.store.access import database_access
 from tests.store.rows import FUTURE, HOUR, PAST, select
@@ -44,6 +47,38 @@ class TestLeadership:
         assert not self.take("b")
         resign_leadership(connection, name="maintenance", leader_id="a")
         assert self.take("b")
+
+
+class TestStandIns:
+    """A stand-in leads only while no other process does."""
+
+    def take(self, leader, term=MINUTE):
+        return take_stand_in_lease(connection, name="stand-in", leader_id=leader, term=term)
+
+    def test_one_stand_in_leads_until_its_term_expires(self):
+        assert self.take("a")
+        assert not self.take("b")
+        assert self.take("a", term=HOUR)
+        assert select("leader_id", "maintenance_leader", "expires_at > now() + '30 min'") == ["a"]
+
+        connection.cursor().execute("UPDATE maintenance_leader SET expires_at = %s", [PAST])
+
+        assert self.take("b")
+        assert not self.take("a")
+
+    def test_dedicated_maintenance_wins_at_once(self):
+        assert self.take("a")
+
+        assert take_leadership(connection, name="maintenance", leader_id="b", term=MINUTE)
+
+        assert not self.take("a")
+        assert read_vitals(connection, lost_after=MINUTE).leader_id == "b"
+
+    @pytest.mark.parametrize("expires_at", [PAST, FUTURE])
+    def test_the_lease_of_a_dead_leader_is_no_obstacle(self, expires_at):
+        rows.insert("maintenance_leader", name="maintenance", leader_id="b", expires_at=expires_at)
+
+        assert self.take("a")
 
 
 def test_a_leader_is_replaced_after_the_clock_was_set_back():
