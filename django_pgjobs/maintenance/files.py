@@ -12,8 +12,9 @@ from typing import Any, Final
 import psycopg
 from django.db import connections
 
-from ..administration.privacy.sweeping import sweep_expired
-from ..exceptions import OperationError
+from ..administration.privacy.sweeping import find_expired_files
+from ..definitions.arguments.files import delete_files
+from ..exceptions import OperationError, StorageUnavailable
 from ..store.maintenance.sweeps import claim_file_sweep
 from .service import Report
 
@@ -53,11 +54,17 @@ class FileSweeper:
 
     def _sweep(self) -> None:
         try:
-            if count := sweep_expired(self.retention):
-                logger.info("unused argument files deleted: count=%s", count)
-        except OperationError as error:
+            if names := self._find_files():
+                delete_files(names)
+                logger.info("unused argument files deleted: count=%s", len(names))
+        except (OperationError, StorageUnavailable) as error:
             logger.warning("The sweep of argument files failed, will retry tomorrow: %s", error)
         except Exception:
             logger.exception("The maintenance service %r failed", self.name)
+
+    def _find_files(self) -> set[str]:
+        try:
+            return find_expired_files(self.retention)
         finally:
+            # Deleting may take long, and handlers may need every connection of Django's pool.
             connections.close_all()

@@ -22,7 +22,7 @@ from ..adapters.versions import explain_untested
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.definition import JobDefinition
-from ..definitions.pools import PROCESSES
+from ..definitions.pools import PROCESSES, THREADS
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
 from ..store.connections.backends import read_pool_sizes
@@ -250,6 +250,14 @@ def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str
 
 def warn_of_small_pools(options: WorkerOptions, registry: Registry) -> None:
     """Log a warning for each connection pool with fewer connections than handler threads."""
+    fitted = options.fit_connection_pools(registry)
+    if fitted != options:
+        worker_logger.info(
+            "default threads were reduced to fit Django's connection pool: concurrency=%s "
+            "async_threads=%s. For more, raise max_size in OPTIONS['pool'].",
+            fitted.sizes[THREADS],
+            fitted.settings.async_threads,
+        )
     # A child process has a connection pool of its own, and runs one job at a time.
     threads = options.count_threads(registry)
     for alias, size in read_pool_sizes().items():

@@ -120,6 +120,8 @@ def test_only_a_worker_with_the_maintenance_role_stands_in(granted, tmp_path):
         closing(granted.superuser()) as superuser,
         running_processes(tmp_path, granted.url_as("worker"), superuser) as processes,
     ):
+        # A transaction would keep seeing its first snapshot of pg_stat_activity.
+        superuser.autocommit = True
         restricted = processes.worker()
         wait_for_line(restricted, "may not run maintenance")
         wait_until(lambda: not processes.value(CONNECTED), "it keeps no connection for that")

@@ -141,7 +141,12 @@ def test_a_database_that_starts_late_is_no_outage(start, connection, received):
 @pytest.mark.parametrize(
     "command",
     sample(
-        ["pgjobs_maintain", "pgjobs_worker --maintain", "pgjobs_worker --maintain --processes=2"]
+        [
+            "pgjobs_worker",
+            "pgjobs_maintain",
+            "pgjobs_worker --maintain",
+            "pgjobs_worker --processes=2",
+        ]
     ),
 )
 def test_a_process_alerts_while_it_waits_for_the_database(processes, web, tmp_path, command):

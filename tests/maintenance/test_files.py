@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import time_machine
 from django.core.files.storage import FileSystemStorage, storages
+from django.db import connections
 from django.db.models import F
 
 from django_pgjobs.conf import get_settings, get_shards
@@ -40,6 +41,10 @@ class Remote(FileSystemStorage):
         if self.is_down:
             raise ConnectionRefusedError("Nobody answers")
         return super().listdir(path)
+
+    def delete(self, name):
+        assert connections["default"].connection is None, "Handlers may need that connection"
+        super().delete(name)
 
 
 @pytest.fixture(autouse=True)

@@ -69,20 +69,16 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
     )
 
 
-def sweep_expired(retention: timedelta) -> int:
-    """Like ``sweep``, but only for files that are older than ``retention``. Return their number.
+def find_expired_files(retention: timedelta) -> set[str]:
+    """Return those of the files that ``sweep`` would delete that are older than ``retention``.
 
     Raises:
-        OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
+        OperationError: some jobs couldn't be read.
+        StorageUnavailable: the files couldn't be listed.
     """
-    try:
-        # Drop the files of other installations first, so that they never cause a read of all jobs.
-        own = select_own_files(_list_older_than(max(retention, _MIN_FILE_AGE)))
-        unused = _select_unused(own)
-        delete_files(unused)
-    except StorageUnavailable as error:
-        raise OperationError(str(error)) from error
-    return len(unused)
+    old = _list_older_than(max(retention, _MIN_FILE_AGE))
+    # Leave out other installations' files first, so that they never cause a read of all jobs.
+    return _select_unused(select_own_files(old))
 
 
 def _list_older_than(age: timedelta) -> set[str]:
