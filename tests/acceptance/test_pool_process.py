@@ -96,7 +96,7 @@ def test_all_handlers_of_a_worker_may_run_in_processes(processes):
 def test_a_crash_costs_only_its_own_attempt(processes, tmp_path, way, message):
     """Without maintenance: the worker sees it itself, and long before the lease ends."""
     gate = tmp_path / "gate"
-    worker = processes.worker(*QUEUE, durations={"LEASE_DURATION": 600.0})
+    worker = processes.worker(*QUEUE, "--no-maintain", durations={"LEASE_DURATION": 600.0})
     neighbour = gated_apart.enqueue(gate=str(gate))
     processes.wait_for_start(neighbour.id)
 
