@@ -26,6 +26,7 @@ from ..models.internal import AlertState
 from ..models.workers import is_unresponsive
 from ..shards import on_shard
 from ..store.environment import cancel_copied_jobs, read_environment
+from ..store.maintenance.restores import advance_sequences
 from ..store.origin import read_provenance
 from ..terminal import note_progress
 from .access.actors import actor_name
@@ -133,6 +134,8 @@ def _read_heartbeats(alias: str) -> dict[str, datetime]:
 
 
 def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
+    # The copy may lack the values of its sequences, and the audit log needs one.
+    advance_sequences(get_connection())
     # Stop schedules and bulk actions first: if maintenance is running, they add new jobs.
     paused = _pause_schedules()
     unfinished = BulkAct.objects.filter(ended_at=None)

@@ -13,6 +13,7 @@ from ..conf import get_connection, get_settings
 from ..exceptions import OperationError
 from ..models.internal import EnvironmentMark
 from ..store.environment import find_original, read_environment
+from ..store.maintenance.restores import advance_sequences
 from ..store.origin import has_run_jobs, may_store_origin, read_provenance, store_origin
 from .access.audit import record
 from .access.system_actors import SystemActor
@@ -65,10 +66,15 @@ def change_mark(actor: SystemActor, name: str) -> None:
     """Replace the mark, or remove it if ``name`` is empty. A copy becomes an original."""
     connection = get_connection()
     with transaction.atomic(using=connection.alias, savepoint=False):
-        if original := read_provenance(connection).copy_of:
+        original = read_provenance(connection).copy_of
+        mark = read_environment(connection)
+        if original or mark != name:
+            # Logical replication copies no sequences, and the audit log needs one. Maintenance
+            # would advance them, but it refuses the database until this is done.
+            advance_sequences(connection)
+        if original:
             store_origin(connection)
             record(actor, "accept copy", original)
-        mark = read_environment(connection)
         if mark == name:
             return
         if name:

@@ -31,6 +31,10 @@ def migrate():
     emit_post_migrate_signal(0, False, "default", plan=[])
 
 
+def mark_as_production():
+    EnvironmentMark.objects.create(id=1, name="production")
+
+
 def show_environment(*options):
     output = StringIO()
     call_command("pgjobs_environment", "--json", *options, stdout=output)
@@ -130,6 +134,17 @@ def test_adopting_cancels_the_jobs_and_ends_the_refusal(db, settings, environmen
     assert read_provenance(django_connection).is_original
 
 
+@pytest.mark.parametrize("make_foreign", [pretend_to_be_a_copy, mark_as_production])
+@pytest.mark.parametrize("command", ["pgjobs_environment --clear", "pgjobs_adopt_copy --no-input"])
+def test_both_commands_work_although_the_sequences_were_not_copied(db, make_foreign, command):
+    make_foreign()
+    factories.AuditEntryFactory(id=factories.AuditEntryFactory().pk + 1)
+
+    call_command(*command.split())
+
+    assert explain_unusable("default") is None
+
+
 def test_the_question_names_the_original(db, monkeypatch, capsys):
     monkeypatch.setattr("sys.stdin", StringIO("no\n"))
     pretend_to_be_a_copy()
@@ -148,10 +163,6 @@ def test_the_overview_names_both_commands_unless_there_is_a_mark(admin_client):
 
     EnvironmentMark.objects.create(id=1, name="production")
     assert not names_commands(admin_client.get(ADMIN).text)
-
-
-def mark_as_production():
-    EnvironmentMark.objects.create(id=1, name="production")
 
 
 @pytest.mark.parametrize("make_foreign", [pretend_to_be_a_copy, mark_as_production])
