@@ -111,6 +111,8 @@ def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_pa
 
 
 def by_maintenance(copy):
+    # Maintenance refuses a database that it recognizes as a copy.
+    copy.connection.execute("DELETE FROM pgjobs_origin")
     copy.manage("pgjobs_maintain", "--once")
 
 
@@ -140,13 +142,12 @@ def test_a_copy_without_sequences_is_repaired(site, copy, repair):
     starts = tuple(f"SELECT pg_catalog.setval('public.{name}" for name in ours)
     copy.restore("".join(line for line in lines if not line.startswith(starts)))
     assert {"jobs_fence", "jobs_id", "jobs_place", "cron_schedules_id_seq"} <= set(lagging(copy))
-    copy.manage("pgjobs_environment", "--clear")
 
     repair(copy)
 
     assert copy.values("SELECT DISTINCT epoch FROM jobs_active WHERE status = 'pending'") == [1]
     assert lagging(copy) == []
-    copy.finish(ids)
+    finish_moved(copy, ids)
 
 
 @pytest.fixture

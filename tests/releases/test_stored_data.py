@@ -52,7 +52,7 @@ def declared_again(table, row):
         row = row | {"next_run_at": ANY}
         if "one_at_a_time" in row:
             row["one_at_a_time"] = True
-    if table == "job_hooks":
+    if table == "job_hooks" and row["job_name"] == "payroll.jobs.book":
         row = row | {"max_attempts": 25}
     if table == "pgjobs_declarations":
         queue, attempts = "celery", 1
