@@ -116,6 +116,10 @@ def by_maintenance(copy):
     copy.manage("pgjobs_maintain", "--once")
 
 
+def by_accepting_the_move(copy):
+    copy.manage("pgjobs_environment", "--clear")
+
+
 def by_migrate(copy):
     copy.manage("migrate")
 
@@ -131,7 +135,10 @@ def by_the_doctor(copy):
 
 
 @pytest.mark.parametrize(
-    "repair", sample([by_maintenance, by_migrate, by_sqlsequencereset, by_the_doctor])
+    "repair",
+    sample(
+        [by_maintenance, by_accepting_the_move, by_migrate, by_sqlsequencereset, by_the_doctor]
+    ),
 )
 def test_a_copy_without_sequences_is_repaired(site, copy, repair):
     ids = site.fill()
