@@ -448,7 +448,9 @@ def test_upcast_turns_plain_data_into_the_annotated_object():
     definition = define(draw, payload_version=2, upcast=lambda old, version: old | {"width": 1})
     stored = {"start": Typed({"x": 1}), "end": {"x": 2}}
 
-    assert definition.upcasted(stored, 1) == stored | {"end": Typed({"x": 2}), "width": 1}
+    arguments = definition.rebuild_arguments(definition.upcasted(stored, 1))
+
+    assert arguments == {"start": Point(1), "end": Point(2), "width": 1}
 
 
 def test_a_field_that_a_dataclass_lacks_is_rejected():

@@ -7,9 +7,12 @@ import pytest
 from django_pgjobs import enqueue_batch
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
+from tests.producer.guards.lookups import production_lookups
 from tests.producer.round_trips import count_round_trips
 
-pytestmark = pytest.mark.usefixtures("tables")
+__all__ = ["production_lookups"]
+
+pytestmark = pytest.mark.usefixtures("tables", "production_lookups")
 
 
 @pytest.mark.parametrize(

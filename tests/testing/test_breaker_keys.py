@@ -57,12 +57,12 @@ def test_a_dead_host_blocks_only_its_own_jobs(post, down):
 
     # One probe after another, which cost no attempts.
     for _ in range(3):
-        advance("1m")
+        advance("10m")
         run_jobs(raise_errors=False)
     assert "dead" not in statuses(dead)
 
     down.clear()
-    advance("1m")
+    advance("10m")
     run_jobs()
     assert statuses(dead) == ["completed"] * 4
     assert keys() == {'webhooks/"down.example"': "closed"}

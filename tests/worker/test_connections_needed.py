@@ -15,6 +15,7 @@ from django_pgjobs.management.preflight import explain_shortage
 from django_pgjobs.observability.database import live_checks
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
+from django_pgjobs.worker.worker import Worker
 from tests.worker.registries import declaring, options
 
 
@@ -37,12 +38,14 @@ def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, 
 @pytest.mark.parametrize(
     ("chosen", "size", "spare", "is_enough"),
     [
-        ({}, 13, 0, False),
+        ({}, 13, 0, True),
         ({}, 14, 0, True),
         ({}, 15, 1, True),
         ({}, 16, 1, True),
         ({}, 17, 3, True),
-        ({"CONCURRENCY": 10}, 13, 0, False),
+        ({"CONCURRENCY": 10}, 10, 0, False),
+        ({"CONCURRENCY": 10}, 13, 0, True),
+        ({"CONCURRENCY": 10, "ASYNC_THREADS": 4}, 13, 0, False),
         ({"CONCURRENCY": 10}, 14, 0, True),
     ],
 )
@@ -53,9 +56,10 @@ def test_the_doctor_and_the_worker_agree_on_a_pool_size(
     jobs = declaring(is_async=True)
     monkeypatch.setattr(live_checks, "registry", jobs)
     monkeypatch.setitem(connections.settings["default"]["OPTIONS"], "pool", {"max_size": size})
-    worker = replace(
+    wanted = replace(
         options(), concurrency=10, settings=get_settings(), is_concurrency_default=not chosen
     )
+    worker = Worker(wanted, jobs)._options
 
     assert worker.count_spare_threads(jobs) == spare
     assert (worker.count_threads(jobs) <= size) is is_enough

@@ -143,16 +143,21 @@ class TestChunks:
         assert names_of(call(plain, *chunk)) == ["released"] * 2
 
     @pytest.mark.parametrize(("discarded", "may_retry"), [(ValueError, False), (KeyError, True)])
-    def test_a_failure_follows_the_policy_for_every_job(self, call, discarded, may_retry):
+    def test_a_failure_follows_the_policy_once_a_job_is_alone(self, call, discarded, may_retry):
         def handler(jobs):
             raise ValueError
 
-        # Jobs with more attempts would be split up first.
-        chunk = chunk_of(*[{"max_attempts": 1}] * 2)
+        (ending,) = call(handler, *chunk_of({}), chunk=2, discard_on=discarded)
 
-        endings = call(handler, *chunk, chunk=2, discard_on=discarded)
+        assert (ending.error_class, ending.may_retry) == ("builtins.ValueError", may_retry)
 
-        assert [(one.outcome, one.may_retry) for one in endings] == [("failed", may_retry)] * 2
+    def test_a_discarded_error_of_a_shared_call_ends_no_job(self, call):
+        def handler(jobs):
+            raise ValueError
+
+        endings = call(handler, *chunk_of({}, {}), chunk=2, discard_on=ValueError)
+
+        assert names_of(endings) == ["released"] * 2
 
     @pytest.mark.parametrize(("timeout", "is_extended"), [(None, True), ("1 h", False)])
     def test_any_progress_extends_the_default_timeout(self, call, timeout, is_extended):
