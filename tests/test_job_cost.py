@@ -24,12 +24,15 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from tests.producer.guards.lookups import production_lookups
 from tests.store.calls import WORKER, claim_jobs, complete
+
+__all__ = ["production_lookups"]
 
 pytestmark = pytest.mark.quick
 
 #: Calls of the package's own Python functions.
-CALLS = {"enqueue": 74, "bulk": 43, "run": 84}
+CALLS = {"enqueue": 76, "bulk": 43, "run": 84}
 
 #: Bytes of WAL, without the commit and without full-page images.
 WAL = {"enqueue": 500, "claim": 425, "complete": 515}
@@ -80,6 +83,7 @@ def count_calls(monkeypatch, caplog):
         yield lambda step: thread.submit(count, step).result()
 
 
+@pytest.mark.usefixtures("production_lookups")
 def test_the_calls_of_an_enqueue(plain, count_calls):
     def enqueue():
         awake.forget()

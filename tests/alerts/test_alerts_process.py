@@ -41,12 +41,12 @@ def test_two_workers_report_a_missing_maintenance_process_once(processes, connec
 
 
 def test_the_connection_for_alerts_counts_toward_the_limit(processes, smtp):
-    without = processes.worker("--concurrency=1000")
+    without = processes.worker("--concurrency=1000", "--no-maintain")
     send_alerts(processes, smtp)
 
     needed = [
         int(re.search(r"up to (\d+) connections", worker.output())[1])
-        for worker in (without, processes.worker("--concurrency=1000"))
+        for worker in (without, processes.worker("--concurrency=1000", "--no-maintain"))
     ]
 
     assert needed[1] == needed[0] + 1

@@ -5,9 +5,14 @@ from __future__ import annotations
 import pytest
 from celery import chord
 
+from tests.producer.guards.lookups import production_lookups
 from tests.producer.round_trips import count_round_trips
 
 from . import tasks
+
+__all__ = ["production_lookups"]
+
+pytestmark = pytest.mark.usefixtures("production_lookups")
 
 
 @pytest.mark.usefixtures("tables")

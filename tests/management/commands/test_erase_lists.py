@@ -105,7 +105,7 @@ def test_a_phone_number_in_other_peoples_jobs_stops_the_erasure(erase_list):
 def test_queued_mail_counts_for_its_recipient_alone(erase_list, settings):
     use_backend(settings, QUEUE)
     for sender in ("billing@example.org", "news@example.org"):
-        message = EmailMessage(f"We call {PHONE}", "Hi", sender, ["Ann Lee <lee@example.net>"])
+        message = EmailMessage("Hi", "Hi", sender, [f"{PHONE} <lee@example.net>"])
         EmailBackend(using="real").send_messages([message])
 
     assert erase_list(f"{PHONE}\n@") == 3
