@@ -27,6 +27,11 @@ HISTORY_FILES = """
     WHERE relkind = 'r' AND relname ~ '^(jobs_completed|job_attempts)_' ORDER BY relname
 """
 
+DECLARED_KEYS = {
+    "payroll.jobs.post": {"group_by": ["account"]},
+    "payroll.jobs.remind": {"unique_by": ["label"], "unique_for": "01:00:00"},
+}
+
 NEXT_RUNS = "SELECT (name, next_run_at)::text FROM cron_schedules"
 
 
@@ -65,6 +70,7 @@ def declared_again(table, row):
             "max_attempts": attempts,
             "priority": 0,
             "payload_version": 1,
+            **DECLARED_KEYS.get(row["job_name"], {}),
         }
     return row
 
