@@ -63,9 +63,7 @@ def _serve(catcher: MailCatcher) -> None:
     day.add_history()
     with ExitStack() as started:
         logs = Path(started.enter_context(TemporaryDirectory(prefix="shop-")))
-        worker = started.enter_context(
-            command("pgjobs_worker", log=logs / "worker.log")
-        )
+        worker = started.enter_context(command("pgjobs_worker", log=logs / "worker.log"))
         _wait_for_start(worker)
         day.start()
         site = started.enter_context(website(logs / "website.log", port=PORT))
