@@ -28,8 +28,12 @@ HISTORY_FILES = """
 """
 
 DECLARED_KEYS = {
-    "payroll.jobs.post": {"group_by": ["account"]},
-    "payroll.jobs.remind": {"unique_by": ["label"], "unique_for": "01:00:00"},
+    "payroll.jobs.post": {"group_by": ["account"], "key_defaults": {"account": None}},
+    "payroll.jobs.remind": {
+        "unique_by": ["label"],
+        "unique_for": "01:00:00",
+        "key_defaults": {"label": None},
+    },
 }
 
 NEXT_RUNS = "SELECT (name, next_run_at)::text FROM cron_schedules"
