@@ -40,7 +40,6 @@ DIRECT = "admin/confirmations/test_direct_actions.py::test_"
 HOLDS = "admin/overview/test_holds.py::test_"
 LINKS = "admin/test_links.py::test_"
 NAMES = "admin/job_names/test_pages.py::test_"
-NOTICES = "admin/steps/test_notices.py::test_"
 PAUSES = "admin/overview/test_pause_notices.py::test_"
 TRENDS = "admin/job_names/test_trends.py::test_"
 REPAIRS = "admin/steps/test_repairs.py::test_"
@@ -85,18 +84,6 @@ MUTANTS = {
         " and not hides_some_jobs(jobs, request)",
         "",
         BATCHES + "a_user_from_whom_jobs_are_hidden_cannot_cancel_a_batch",
-    ),
-    "unreached steps without the permission to view finished jobs": Mutant(
-        "admin/overview/unreached.py",
-        'if not has_permission(request.user, "django_pgjobs.view_completedjob"):',
-        "if False:",
-        NOTICES + "the_notice_needs_the_permission_to_view_finished_jobs",
-    ),
-    "unreached steps of other tenants": Mutant(
-        "admin/overview/unreached.py",
-        "filter_by_tenants(unreached_steps(), tenant_scope(request.user))",
-        "unreached_steps()",
-        NOTICES + "the_notice_leaves_out_other_tenants",
     ),
     "a replay of another tenant's workflow": Mutant(
         "administration/operations/rescheduling.py",

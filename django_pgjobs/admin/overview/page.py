@@ -66,7 +66,6 @@ from .holds import (
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules, read_schedule_tenant_labels
 from .redrives import Redrive, read_redrives
-from .unreached import read_unreached_steps
 from .webhooks import read_dead_webhooks
 
 ProblemWithFix = tuple[Problem, Fix | None]
@@ -144,7 +143,7 @@ def _overview_of_shards(request: HttpRequest, page_shard: str | None) -> dict[st
         is_healthy=all(context["is_healthy"] for context in contexts.values()),
     )
     merged: dict[str, Any] = {"problems": problems, "title": title}
-    for kind in ("redrives", "webhooks", "unreached"):
+    for kind in ("redrives", "webhooks"):
         merged[kind] = [notice for context in contexts.values() for notice in context[kind]]
     if page_shard is None or page_shard not in contexts:
         return {"request": request} | merged
@@ -186,7 +185,6 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
         "redrives": redrives,
         "webhooks": read_dead_webhooks(request) if health else [],
         # Notices of workflows that completed without reaching an unfinished step.
-        "unreached": read_unreached_steps(request) if may_query_more else [],
         "timed_out": timed_out,
         "is_healthy": is_healthy,
         "title": _title(len(with_fixes), timed_out=timed_out, is_healthy=is_healthy),

@@ -179,17 +179,13 @@ def describe_unreached(job: BaseJob) -> Iterator[str]:
     """Name the unfinished steps that a job's handler has returned without reaching."""
     steps = unreached_steps().filter(job_id=job.pk).order_by("position")
     text = _("The handler returned without reaching the unfinished step %(names)s.")
-    for sentence in _describe_steps(text, steps):
-        yield f"{sentence} {advise_on_unreached()}"
-
-
-def advise_on_unreached() -> str:
-    """Say how to finish an unreached step's work, and how to keep a replay on its path."""
-    return _(
+    advice = _(
         "Check whether that work is still needed. To make a replay take the same path, read rows "
         "that can change in a step. To end early on purpose, call "
         "context.skip_unfinished_steps() before returning."
     )
+    for sentence in _describe_steps(text, steps):
+        yield f"{sentence} {advice}"
 
 
 def _describe_later(job: BaseJob, step: JobStep) -> Iterator[str]:

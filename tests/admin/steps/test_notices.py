@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from html import unescape
 
 import pytest
-from django.db.models import F
 from django.urls import reverse
 
 from django_pgjobs import JobContext
@@ -41,8 +39,8 @@ def checkout(declare):
         if not (is_guarded and context.id in tried):
             context.step("<charge>", lambda: charge(context.id))
 
-    def checkout(*, is_guarded=True, tenant=7):
-        job = handler.using(tenant=tenant).enqueue(is_guarded=is_guarded)
+    def checkout(*, is_guarded=True):
+        job = handler.enqueue(is_guarded=is_guarded)
         run_jobs(raise_errors=False)
         advance("1 minute")
         run_jobs(raise_errors=False)
@@ -51,27 +49,18 @@ def checkout(declare):
     return checkout
 
 
-def as_completed(job):
-    """Give a job the stored form in which earlier releases could complete it."""
-    CompletedJob.objects.filter(pk=job.id).update(status="completed")
-    return job
+@pytest.mark.parametrize("status", ["dead", "completed"])
+def test_an_unreached_step_is_named_with_its_cure(viewer, checkout, status):
+    job = checkout()
+    # Earlier releases could complete such a job.
+    CompletedJob.objects.filter(pk=job.id).update(status=status)
 
-
-def test_an_unreached_step_is_named_with_its_cure_but_is_no_problem(viewer, checkout):
-    checkout(is_guarded=False)
-    problems = viewer.get(OVERVIEW).context["problems"]
-    as_completed(checkout())
-    job = as_completed(checkout())
-
-    page, overview = page_of(viewer, job), viewer.get(OVERVIEW)
+    page = page_of(viewer, job)
 
     assert [row.state for row in page.context["steps"]] == ["not reached"]
-    for text in (unescape(page.text), unescape(overview.text), diagnose(job.id).reasons[0]):
+    for text in (unescape(page.text), " ".join(diagnose(job.id).reasons)):
         assert ("'<charge>'" in text, CURE in text) == (True, True)
-    assert "<charge>" not in page.text + overview.text
-    (notice,) = overview.context["unreached"]
-    assert (notice.text[:2], notice.url) == ("2 ", url("completedjob", "change", job.id))
-    assert len(overview.context["problems"]) == len(problems)
+    assert "<charge>" not in page.text
 
 
 def test_a_replay_that_reaches_its_step_gets_no_notice(viewer, checkout):
@@ -80,36 +69,12 @@ def test_a_replay_that_reaches_its_step_gets_no_notice(viewer, checkout):
     assert CURE not in page_of(viewer, job).text + viewer.get(OVERVIEW).text
 
 
-def test_the_notice_lasts_a_day(viewer, checkout):
-    as_completed(checkout())
-    JobStep.objects.update(unreached_at=F("unreached_at") - timedelta(hours=25))
-
-    assert not viewer.get(OVERVIEW).context["unreached"]
-
-
-def test_a_job_that_is_dead_instead_is_only_a_problem(viewer, checkout):
-    job = checkout()
+def test_a_job_with_an_unreached_step_is_a_problem(viewer, checkout):
+    checkout()
 
     overview = viewer.get(OVERVIEW).context
 
     assert "dead_jobs" in {problem.kind for problem, _fix in overview["problems"]}
-    assert not overview["unreached"]
-    assert CURE in page_of(viewer, job).text
-
-
-def test_the_notice_needs_the_permission_to_view_finished_jobs(client_of, checkout):
-    as_completed(checkout())
-
-    assert CURE not in client_of("view_activejob").get(OVERVIEW).text
-
-
-def test_the_notice_leaves_out_other_tenants(viewer, checkout, settings):
-    own, _other = as_completed(checkout()), as_completed(checkout(tenant=8))
-    settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
-
-    (notice,) = viewer.get(OVERVIEW).context["unreached"]
-
-    assert (notice.text[:2], notice.url) == ("1 ", url("completedjob", "change", own.id))
 
 
 @pytest.mark.parametrize("is_missing", [False, True])
