@@ -184,7 +184,6 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
         "problems": with_fixes,
         "redrives": redrives,
         "webhooks": read_dead_webhooks(request) if health else [],
-        # Notices of workflows that completed without reaching an unfinished step.
         "timed_out": timed_out,
         "is_healthy": is_healthy,
         "title": _title(len(with_fixes), timed_out=timed_out, is_healthy=is_healthy),
