@@ -321,8 +321,8 @@ def _check_former_defaults(version: object) -> None:
     if not (isinstance(version, str) and version.strip() == "0.14"):
         raise ImproperlyConfigured(
             f"PGJOBS['DEFAULTS'] is {short_repr(version)}, but the values of '0.14' are the only "
-            "defaults. Deploy django-pgjobs 0.14.4 with 'DEFAULTS': '0.14' first, as the "
-            "changelog's upgrade step for 0.15 describes. On a new site, delete the key."
+            "defaults. Deploy django-pgjobs 0.14.4 with 'DEFAULTS': '0.14' first, or stop the "
+            "workers and delete the key. The changelog's upgrade step for 0.15 says what changes."
         )
 
 

@@ -54,4 +54,6 @@ def _describe(alias: str) -> str:
         description += f" (marked as {mark!r})"
     elif original := find_original(connections[alias]):
         description += f" (copied from {original!r})"
+    else:
+        description += " (not known to be a copy)"
     return description
