@@ -15,7 +15,7 @@ from ..conf import PgJobsSettings, find_function
 from ..definitions.arguments.dict_order import meta_with_key_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext, claimed_meta, running_job
+from ..definitions.attempts.context import JobContext, claimed_meta, parent_job, running_job
 from ..definitions.attempts.languages import current_language
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
@@ -60,12 +60,14 @@ def encode_meta(
     """
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         entries = {**entries, SENTRY_TRACE: headers}
-    if (parent := running_job()) is not None:
+    if (parent := parent_job()) is not None:
         # A child with a key is "shared": later enqueues may get it as their duplicate, so that it
         # does other people's work too. The key of a next run or of a foreign task doesn't count.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = _tag_entries(parent, options.tags, is_shared=bool(is_shared))
-        entries = {**entries, **_lineage(parent), **inherited}
+        # A call in an executor's thread is no part of the workflow that has submitted it.
+        lineage = _lineage(parent) if parent is running_job() else {}
+        entries = {**entries, **lineage, **inherited}
     # KEEP_LANGUAGE may also be "jobs", which leaves out the tasks of other frameworks.
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (entries or options.tags or options.meta or conf.meta_processors or keeps_language):

@@ -20,7 +20,7 @@ from ..definitions.arguments.encryption import (
 )
 from ..definitions.arguments.files import read_files, referenced_files, write_files
 from ..definitions.arguments.payloads import encode
-from ..definitions.attempts.context import running_job
+from ..definitions.attempts.context import parent_job
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
@@ -46,18 +46,18 @@ def choose_tenant(
         tenant = default_tenant()
     if tenant < SMALLEST_HASH or isinstance(tenant, HashedTenant):
         return tenant
-    if (parent := running_job()) and parent.tenant_id == tenant:
+    if (parent := parent_job()) and parent.tenant_id == tenant:
         # The id is a hash without its key, because it was inherited or passed as
-        # using(tenant=context.tenant_id). The running job has the key.
+        # using(tenant=context.tenant_id). The parent has the key.
         return with_stored_key(tenant, read_stored_tenant_key(parent._meta))
     return tenant
 
 
 def default_tenant() -> int:
-    """Return the current tenant, or else the running job's, or else 0."""
+    """Return the current tenant, or else that of the enqueueing job, or else 0."""
     if tenant := current_tenant(get_settings().current_tenant):
         return tenant
-    parent = running_job()
+    parent = parent_job()
     return 0 if parent is None else parent.tenant_id
 
 

@@ -123,6 +123,8 @@ class JobContext(BaseWriter, BaseJobContext):
     _has_saved_progress: bool = field(default=False, repr=False)
     # The handler has enqueued a job that supersedes this one.
     _has_replaced_itself: bool = field(default=False, repr=False)
+    # The handler has returned or raised.
+    _has_ended: bool = field(default=False, repr=False, compare=False)
 
     # Why the handler should stop. The worker reads this instead of is_cancelled, which also sets
     # _has_seen_stop.
@@ -481,6 +483,30 @@ def running_job(variables: Context | None = None) -> JobContext | None:
     To ask about another thread or task, pass its context ``variables``.
     """
     return _running.get() if variables is None else variables.get(_running)
+
+
+_submitter: ContextVar[JobContext | None] = ContextVar("pgjobs_submitter", default=None)
+
+
+def call_for_job(job: JobContext, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Make a call that ``job`` has submitted to a thread pool, with it as the ``parent_job``.
+
+    It isn't the ``running_job``, because the call must not be stopped or refused with the attempt.
+    """
+    token = _submitter.set(job)
+    try:
+        return call(*args, **kwargs)
+    finally:
+        _submitter.reset(token)
+
+
+def parent_job() -> JobContext | None:
+    """Return the job whose tenant and tags an enqueue in this thread or task inherits, if any."""
+    if (job := _running.get()) is not None:
+        return job
+    job = _submitter.get()
+    # A call that outlives its handler may be a loop that serves other jobs.
+    return None if job is None or job._has_ended else job
 
 
 def keep_partial_work() -> None:

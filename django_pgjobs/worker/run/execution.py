@@ -148,6 +148,7 @@ class _BaseExecution:
         first = chunk[0]
         # If the lease turns out to be lost from here on, the worker calls this to clean up.
         first.end_leftovers = end_leftovers
+        first.handler_context._has_ended = True
         if error is not None and has_timed_out(first.handler_context):
             explain_timeout(error, first.definition)
         if isinstance(first.context, ChunkedJob):

@@ -2,11 +2,15 @@
 
 After an attempt is interrupted, its queued calls would otherwise run at the same time as the job's
 retry. The executor itself keeps running, because it may serve other jobs.
+
+The jobs that such a call enqueues from a thread inherit the tenant and tags of the handler's job.
 """
 
 from __future__ import annotations
 
+import concurrent.futures
 import logging
+import sys
 from collections.abc import Callable
 from concurrent.futures import Executor, Future, ProcessPoolExecutor, ThreadPoolExecutor
 from functools import wraps
@@ -14,7 +18,7 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from ...adapters.asgiref import SyncToAsyncCall
-from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.context import JobContext, call_for_job, parent_job, running_job
 from ...definitions.attempts.timeouts import has_timed_out
 from ...producer.keys.origins import record_await_origins
 from ..process_changes import once, patch
@@ -40,6 +44,8 @@ def track_executor_calls() -> None:
 def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:
     @wraps(submit)
     def tracked(executor: Executor, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        if args and (parent := parent_job()) is not None and _shares_objects(executor):
+            args = (call_for_job, parent, *args)
         future = submit(executor, *args, **kwargs)
         if (job := running_job()) is not None:
             if isinstance(executor, ProcessPoolExecutor):
@@ -48,6 +54,16 @@ def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:
         return future
 
     return tracked
+
+
+def _shares_objects(executor: Executor) -> bool:
+    """Return whether an executor's calls get their arguments without pickling."""
+    if sys.version_info >= (3, 14):
+        # This subclass of ThreadPoolExecutor is missing from some builds.
+        pickling = getattr(concurrent.futures, "InterpreterPoolExecutor", None)
+        if pickling is not None and isinstance(executor, pickling):
+            return False
+    return isinstance(executor, ThreadPoolExecutor)
 
 
 def cancel_queued_calls_if_timed_out(job: JobContext) -> None:

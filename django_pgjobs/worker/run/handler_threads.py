@@ -12,7 +12,7 @@ from functools import wraps
 from threading import Thread
 from typing import Any
 
-from ...definitions.attempts.context import running_job
+from ...definitions.attempts.context import parent_job
 from ..process_changes import once, patch
 from ..watchdog import IS_FREE_THREADED, empty_context_arguments
 
@@ -27,7 +27,7 @@ def keep_context_from_threads() -> None:
 def _with_empty_context(initialize: Callable[..., None]) -> Callable[..., None]:
     @wraps(initialize)
     def initialize_thread(thread: Thread, /, *args: Any, **options: Any) -> None:
-        if running_job() is not None and options.get("context") is None:
+        if parent_job() is not None and options.get("context") is None:
             options |= empty_context_arguments()
         initialize(thread, *args, **options)
 
