@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final
 
 EMAIL_JOB: Final = "django_pgjobs.mail.send_email"
@@ -14,6 +15,11 @@ EMAIL_BREAKER: Final = "django_pgjobs.mail"
 UNKNOWN_ADDRESS: Final = "c637f52853319799"
 REFUSED_RECIPIENT: Final = "d6121e2b2a009467"
 REFUSED_MAIL: Final = "229915b3b461a350"
+
+
+def is_sent_email(job_name: str, payload: Container[str]) -> bool:
+    """Return whether a job is an email whose content was deleted, as it is after a delivery."""
+    return job_name in EMAIL_JOBS and "content" not in payload
 
 
 def is_unknown_address(fingerprint: str | None) -> bool:

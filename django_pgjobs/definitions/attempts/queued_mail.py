@@ -14,6 +14,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
+from datetime import timedelta
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
@@ -23,8 +24,8 @@ from .timeouts import uninterruptible
 if TYPE_CHECKING:
     from .context import JobContext
 
-#: In seconds. After a longer pause, an equal mail is a new notice, as in daily payment reminders.
-_LONGEST_PAUSE: Final = 6 * 3600
+#: After a longer pause, an equal mail is a new notice, as in daily payment reminders.
+LONGEST_PAUSE: Final = timedelta(hours=6)
 
 _lock: Final = threading.Lock()
 
@@ -78,5 +79,5 @@ def _read_earlier_digests(context: JobContext) -> list[str]:
     entry = read_meta_entry(context._meta, QUEUED_MAIL)  # noqa: SLF001
     if entry is None or entry["claim"] != context.claims - 1:
         return []
-    is_recent = time.time() - entry["at"] < _LONGEST_PAUSE
+    is_recent = time.time() - entry["at"] < LONGEST_PAUSE.total_seconds()
     return str(entry["digests"]).split() if is_recent else []
