@@ -112,8 +112,8 @@ class PgJobsSettings:
     middleware: tuple[str, ...] = ()
     #: Dotted paths of functions that return data to add to each enqueued job's meta.
     meta_processors: tuple[str, ...] = ()
-    #: Whether a job runs in the language that was active when it was enqueued. ``"jobs"`` is
-    #: like True, but leaves out Celery tasks.
+    #: Whether a job runs in the language and time zone that were active when it was enqueued.
+    #: ``"jobs"`` is like True, but leaves out Celery tasks.
     keep_language: bool | str = "jobs"
     #: Which attempts store their handler's log output: ``"failed"``, ``"all"`` or ``"none"``.
     keep_logs: str = "all"

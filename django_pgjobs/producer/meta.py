@@ -1,4 +1,4 @@
-"""Build a job's *meta*: its tags, the project's own data and the language, as one JSON text.
+"""Build a job's *meta*: its tags, the project's own data and the locale, as one JSON text.
 
 In this module, a job that is enqueued by a running job is that job's *child*, and the running job
 is its *parent*. A child can inherit tags. If it descends from a *workflow*, which is a job with
@@ -16,13 +16,12 @@ from ..definitions.arguments.dict_order import meta_with_key_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, claimed_meta, parent_job, running_job
-from ..definitions.attempts.languages import current_language
+from ..definitions.attempts.locales import describe_locale
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
 from ..schema.job_meta import (
     ANCESTORS,
     DATA,
-    LANGUAGE,
     OVERRULED,
     PARENT_TAGS,
     SENTRY_TRACE,
@@ -80,8 +79,8 @@ def encode_meta(
         data = _collect_data(options, conf)
         if data:
             meta[DATA] = _encodable(data, conf.max_payload_bytes)
-    if keeps_language and (language := current_language()) is not None:
-        meta[LANGUAGE] = language
+    if keeps_language:
+        meta.update(describe_locale())
     return encode(meta) if meta else None
 
 

@@ -14,6 +14,8 @@ from typing import Any, Final
 DATA: Final = "data"
 #: The language that was active when the job was enqueued.
 LANGUAGE: Final = "language"
+#: The time zone that was active when the job was enqueued.
+ACTIVE_ZONE: Final = "active_zone"
 #: The job's tags.
 TAGS: Final = "tags"
 #: The tags that it has inherited through a job that several people may share.

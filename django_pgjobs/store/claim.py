@@ -219,7 +219,7 @@ def claim_chunk(
         "queue": queue,
         "tenant_id": tenant_id,
         "job_name": job_name,
-        # The jobs must match the claimed job's data and language (``meta``). If a failed chunk was
+        # The jobs must match the claimed job's data and locale (``meta``). If a failed chunk was
         # split to find its bad job, they must also be in the same ``part`` of it.
         "meta": meta,
         "part": part,

@@ -90,7 +90,7 @@ FULL JOIN (
 -- queue      text
 -- tenant_id  bigint
 -- job_name   text      of the job that was just claimed
--- meta       jsonb     that job's `data` and `language`, each null if absent; the others must match
+-- meta       jsonb     that job's `data`, `language` and `active_zone`, each null if absent; the others must match
 -- part       text      that job's part of a split chunk, or null; the others must match
 -- worker_id  text
 -- limit      int       at least 1
@@ -138,7 +138,11 @@ picked AS MATERIALIZED (
         FROM near
         WHERE near.job_name = %(job_name)s::text
             AND NOT @is_suspect(near)
-            AND jsonb_build_object('data', near.meta -> 'data', 'language', near.meta -> 'language') = %(meta)s::jsonb
+            AND jsonb_build_object(
+                'data', near.meta -> 'data',
+                'language', near.meta -> 'language',
+                'active_zone', near.meta -> 'active_zone'
+            ) = %(meta)s::jsonb
             AND near.meta #>> '{split,part}' IS NOT DISTINCT FROM %(part)s::text
         ORDER BY near.claim_order, near.id
     ) AS fitting

@@ -17,7 +17,8 @@ CLAIM = {"queue": "default", "worker_id": WORKER, "lease": HOUR}
 
 
 def chunk(limit, tenant=1, reach=10):
-    wanted = {"tenant_id": tenant, "job_name": NAME, "meta": '{"data": null, "language": null}'}
+    meta = '{"data": null, "language": null, "active_zone": null}'
+    wanted = {"tenant_id": tenant, "job_name": NAME, "meta": meta}
     return ids(claim.claim_chunk(connection, limit=limit, reach=reach, **wanted, **CLAIM))
 
 
@@ -82,7 +83,9 @@ def test_a_claim_stays_under_the_cap_of_its_tenant(take):
     assert take(10) == [first.id]
 
 
-@pytest.mark.parametrize("meta", [{"data": {"site": 2}}, {"language": "de"}], ids=str)
+@pytest.mark.parametrize(
+    "meta", [{"data": {"site": 2}}, {"language": "de"}, {"active_zone": "Asia/Tokyo"}], ids=str
+)
 def test_a_job_with_another_context_joins_no_chunk(meta):
     pending_job(tenant_id=1, meta=meta)
     job = pending_job(tenant_id=1, meta={"tags": ["a"]})

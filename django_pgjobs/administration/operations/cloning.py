@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import Any, Final
 
 from django.db import transaction
-from django.utils import translation
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.payloads import decode_stored, is_erased
+from ...definitions.attempts.locales import override_locale
 from ...definitions.registry import registry
 from ...definitions.tenancy.arguments import tenant_after_edit
 from ...exceptions import (
@@ -25,7 +25,7 @@ from ...parsing.tenants import with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, carried_columns
-from ...schema.job_meta import DATA, LANGUAGE, TAGS, TENANT_KEY
+from ...schema.job_meta import DATA, TAGS, TENANT_KEY
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
 from ..access.actors import Actor, require
@@ -42,10 +42,11 @@ def clone(
 ) -> EnqueuedJob:
     """Enqueue a copy of a job, finished or not. The original is unchanged.
 
-    The copy has the original's queue, priority, tenant, tags, group, meta and language, and can
-    start immediately: it has no start time, expiry, batch or dependencies. The idempotency key
-    isn't copied, but a job that is declared unique stays unique: if a duplicate holds the key,
-    that job is returned. If you change the argument that ``tenant_by`` names, the tenant follows.
+    The copy has the original's queue, priority, tenant, tags, group, meta, language and time
+    zone, and can start immediately: it has no start time, expiry, batch or dependencies. The
+    idempotency key isn't copied, but a job that is declared unique stays unique: if a duplicate
+    holds the key, that job is returned. If you change the argument that ``tenant_by`` names, the
+    tenant follows.
 
     Args:
         arguments: all of the handler's arguments, by name. Defaults to those of the original.
@@ -74,8 +75,8 @@ def clone(
         options = options_of_copy(job) | {"tenant": tenant}
         shard = shard_for(tenant=tenant, queue=job.queue_name)
         with on_shard(shard), transaction.atomic(using=shard):
-            # Use the job's language, not the operator's.
-            with translation.override((job.meta or {}).get(LANGUAGE)):
+            # Use the job's language and time zone, not the operator's.
+            with override_locale(job.meta or {}):
                 handle = enqueue_copy(job.job_name, new_arguments, converted, **options)
             if handle.created:
                 record(

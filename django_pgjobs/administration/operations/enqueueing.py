@@ -7,9 +7,9 @@ from types import EllipsisType
 from typing import Any, Final
 
 from django.db import transaction
-from django.utils import translation
 
 from ...adapters.task_objects import is_task, options_from_using
+from ...definitions.attempts.locales import override_locale
 from ...definitions.definition import JobDefinition
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, OperationError
@@ -62,8 +62,8 @@ def enqueue_job(
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
         shard = shard_for(tenant=tenant, queue=queue)
         with on_shard(shard), transaction.atomic(using=shard):
-            # The job must not run in the operator's language.
-            with translation.override(None):
+            # The job must not run in the operator's language or time zone.
+            with override_locale({}):
                 handle = enqueue(definition.name, arguments, tenant=tenant, **options)
             # Record a duplicate too: it replaces the arguments of a debounced job.
             record(

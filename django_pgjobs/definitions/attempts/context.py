@@ -506,7 +506,7 @@ def parent_job() -> JobContext | None:
         return job
     job = _submitter.get()
     # A call that outlives its handler may be a loop that serves other jobs.
-    return None if job is None or job._has_ended else job
+    return None if job is None or job._has_ended else job  # noqa: SLF001
 
 
 def keep_partial_work() -> None:

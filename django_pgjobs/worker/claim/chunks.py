@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.chunk_splits import best_verdict, read_split
 from ...definitions.registry import Registry
-from ...schema.job_meta import DATA, LANGUAGE, read_meta_entry
+from ...schema.job_meta import ACTIVE_ZONE, DATA, LANGUAGE, read_meta_entry
 from ...states import SUSPECT_AFTER
 from ...store.claim import ClaimedJob, check_samples, claim_chunk, mark_capped_jobs
 from ...store.execute import Executor, JobId, WorkerId
@@ -113,7 +113,7 @@ def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
 
 
 def _build_chunk_key(job: ClaimedJob) -> ChunkKey:
-    shared = encode({key: read_meta_entry(job.meta, key) for key in (DATA, LANGUAGE)})
+    shared = encode({key: read_meta_entry(job.meta, key) for key in (DATA, LANGUAGE, ACTIVE_ZONE)})
     split = read_split(job.meta)
     return ChunkKey(
         job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None

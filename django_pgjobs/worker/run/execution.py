@@ -48,7 +48,7 @@ from ...definitions.attempts.context import (
     start_timeouts,
 )
 from ...definitions.attempts.errors import class_path
-from ...definitions.attempts.languages import activate_language
+from ...definitions.attempts.locales import activate_locale
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.reruns import find_rerun_error
 from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
@@ -148,7 +148,7 @@ class _BaseExecution:
         first = chunk[0]
         # If the lease turns out to be lost from here on, the worker calls this to clean up.
         first.end_leftovers = end_leftovers
-        first.handler_context._has_ended = True
+        first.handler_context._has_ended = True  # noqa: SLF001
         if error is not None and has_timed_out(first.handler_context):
             explain_timeout(error, first.definition)
         if isinstance(first.context, ChunkedJob):
@@ -474,11 +474,11 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
 
 
 def _enter(first: Attempt) -> None:
-    """Make ``first`` the running job of this thread or task, and activate its language."""
+    """Make ``first`` the running job of this thread or task, with its language and time zone."""
     note_job_started()
     set_running_job(first.context)
-    # All jobs of a chunk have the same language: see claim/chunks.py.
-    activate_language(first.job.meta)
+    # All jobs of a chunk have the same language and time zone: see claim/chunks.py.
+    activate_locale(first.job.meta)
 
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:

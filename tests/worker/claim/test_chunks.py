@@ -83,6 +83,7 @@ def test_a_large_claim_is_split_into_chunks(registry):
         {"tenant_id": 7},
         {"queue_name": "other"},
         {"meta": '{"language": "de"}'},
+        {"meta": '{"active_zone": "Asia/Tokyo"}'},
         {"meta": '{"data": {"site": 2}}'},
         {"losses": SUSPECT_AFTER},
     ],
