@@ -32,7 +32,7 @@ from ..definitions.schedules.mistakes import find_mistakes
 from ..definitions.tenancy.model import find_name_source
 from ..producer.guards.wrappers import is_wrapped
 from ..shards import on_shard
-from . import commands, decimals, job_settings, libraries, mail  # noqa: F401
+from . import commands, job_settings, libraries, mail  # noqa: F401
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
 

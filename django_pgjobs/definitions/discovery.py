@@ -30,6 +30,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules, module_has_submodule
 
+from .attempts.decimals import note_decimal_context
 from .registry import FailedImport, Registry
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -112,6 +113,8 @@ def import_job_modules(job_modules: Iterable[str]) -> None:
             raise ImproperlyConfigured(
                 f"PGJOBS['JOB_MODULES'] lists {name!r}, which cannot be imported: {error}"
             ) from error
+    # This is the last step of loading the project, which may have replaced the context.
+    note_decimal_context()
 
 
 def import_other_modules(registry: Registry) -> list[FailedImport] | None:

@@ -31,6 +31,7 @@ from ...definitions.attempts.context import (
     reported_progress,
     tell_to_stop,
 )
+from ...definitions.attempts.decimals import note_decimal_context
 from ...definitions.attempts.output import FLUSH_WITHIN, Output, Section
 from ...definitions.attempts.timeouts import uninterruptible
 from ...definitions.pools import PROCESSES
@@ -166,6 +167,8 @@ class Child:
         # Celery's extension of the worker, if there is one, sends each task's time limits.
         if extension := find_extension(definitions):
             extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
+        # A receiver of Celery's worker_process_init may have replaced the context.
+        note_decimal_context()
         if not prepare_process():
             sys.exit(1)
         self._send(Ready())

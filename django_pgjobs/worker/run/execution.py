@@ -25,7 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import partial
+from functools import cached_property, partial
 from time import perf_counter
 from typing import Any, cast
 
@@ -47,6 +47,7 @@ from ...definitions.attempts.context import (
     set_running_job,
     start_timeouts,
 )
+from ...definitions.attempts.decimals import copy_decimal_context
 from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.locales import activate_locale
 from ...definitions.attempts.middleware import GetResult
@@ -118,6 +119,11 @@ class _BaseExecution:
     chain: GetResult | None = None
     on_exhaustion: Callable[[], None] = lambda: None
 
+    @cached_property
+    def _decimal_context(self) -> decimal.Context:
+        # Read at the first job, when the process has been set up.
+        return copy_decimal_context()
+
     def __post_init__(self) -> None:
         # Prepare the process before the first job: install our patches, and fill caches.
         track_programs()
@@ -142,6 +148,15 @@ class _BaseExecution:
             attempt.definition = definition
             attempt.started_at = perf_counter()
         return definition
+
+    def _enter(self, first: Attempt) -> None:
+        """Make ``first`` the running job of this thread or task, in its caller's environment."""
+        note_job_started()
+        set_running_job(first.context)
+        # A copy, because a handler changes that object in place.
+        decimal.setcontext(self._decimal_context.copy())
+        # All jobs of a chunk have the same language and time zone: see claim/chunks.py.
+        activate_locale(first.job.meta)
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         """Turn the handler's result or error into the outcome of each attempt that has none."""
@@ -192,9 +207,6 @@ class Execution(_BaseExecution):
         clean_connections_if_needed()
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
         variables = copy_context()
-        if len(variables):
-            # Copy the decimal context too, because a handler changes that object in place.
-            variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
         # Let the job reuse the Redis connections of earlier jobs.
         variables.run(self._redis_pools.activate)
         if timeout is None:
@@ -230,7 +242,7 @@ class Execution(_BaseExecution):
 
     def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
         """Do the work of the CLAIMED phase, and return the attempts that the handler gets."""
-        _enter(chunk[0])
+        self._enter(chunk[0])
         ready = _decode_all(definition, chunk)
         # A job that must not run twice has its start written to the database first.
         if starting := list_starts_to_record(ready):
@@ -321,7 +333,7 @@ class AsyncExecution(_BaseExecution):
             attempt.submit()
 
     async def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
-        _enter(chunk[0])
+        self._enter(chunk[0])
         if any(FILE_MARK in attempt.job.payload for attempt in chunk):
             # Some arguments are in a file storage, and reading them would block the loop.
             ready = await asyncio.to_thread(_decode_all, definition, chunk)
@@ -471,14 +483,6 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
     if read_scheduled_slot(job.meta) is not None:
         arguments = from_scheduled_run(definition.receiver, arguments)
     return arguments
-
-
-def _enter(first: Attempt) -> None:
-    """Make ``first`` the running job of this thread or task, with its language and time zone."""
-    note_job_started()
-    set_running_job(first.context)
-    # All jobs of a chunk have the same language and time zone: see claim/chunks.py.
-    activate_locale(first.job.meta)
 
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:

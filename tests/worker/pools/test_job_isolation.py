@@ -11,6 +11,7 @@ from django.urls import get_urlconf, set_urlconf
 from django.utils import timezone, translation
 
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts import decimals
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
@@ -33,12 +34,14 @@ def read_and_change():
     return seen
 
 
-def test_each_job_starts_from_the_context_that_the_project_set_up():
+def test_each_job_starts_from_the_context_that_the_project_set_up(monkeypatch):
     registry = Registry()
     registry.add(JobDefinition(name="tests.job", function=read_and_change))
     # As in a child process, which loads the project in the thread that runs the handlers.
     thread = Context()
     thread.run(decimal.getcontext).prec = 50
+    monkeypatch.setattr(decimals, "_loaded", [])
+    thread.run(decimals.note_decimal_context)
 
     def run(number):
         context = JobContext(id=number, name="tests.job")

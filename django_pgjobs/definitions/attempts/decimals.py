@@ -1,0 +1,38 @@
+"""Run a job with the project's ``decimal`` context, which Python keeps for one thread only."""
+
+from __future__ import annotations
+
+import decimal
+from typing import Any, Final
+
+#: Python's own value of each option that decides a result. The flags only record what happened.
+_PYTHON_DEFAULTS: Final[dict[str, Any]] = {
+    "prec": 28,
+    "rounding": decimal.ROUND_HALF_EVEN,
+    "Emin": -999_999,
+    "Emax": 999_999,
+    "capitals": 1,
+    "clamp": 0,
+    "traps": decimal.Context(
+        traps=[decimal.DivisionByZero, decimal.InvalidOperation, decimal.Overflow]
+    ).traps,
+}
+
+#: The context of the thread that loaded the project. Not a copy, so that it has later changes.
+_loaded: Final[list[decimal.Context]] = []
+
+
+def note_decimal_context() -> None:
+    """Take the calling thread's context as the project's."""
+    _loaded[:] = [decimal.getcontext()]
+
+
+def copy_decimal_context() -> decimal.Context:
+    """Return a copy of the project's context, without its flags."""
+    context = (_loaded[0] if _loaded else decimal.DefaultContext).copy()
+    context.clear_flags()
+    # A project that sets only DefaultContext doesn't reach a thread that already has a context.
+    for name, default in _PYTHON_DEFAULTS.items():
+        if getattr(context, name) == default:
+            setattr(context, name, getattr(decimal.DefaultContext, name))
+    return context
