@@ -15,8 +15,9 @@ from ..conf import PgJobsSettings, find_function
 from ..definitions.arguments.dict_order import meta_with_key_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext, claimed_meta, parent_job, running_job
+from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.locales import describe_locale
+from ..definitions.attempts.submitted_calls import parent_job
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
 from ..schema.job_meta import (

@@ -20,7 +20,7 @@ from ..definitions.arguments.encryption import (
 )
 from ..definitions.arguments.files import read_files, referenced_files, write_files
 from ..definitions.arguments.payloads import encode
-from ..definitions.attempts.context import parent_job
+from ..definitions.attempts.submitted_calls import parent_job
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key

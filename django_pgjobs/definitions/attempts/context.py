@@ -485,30 +485,6 @@ def running_job(variables: Context | None = None) -> JobContext | None:
     return _running.get() if variables is None else variables.get(_running)
 
 
-_submitter: ContextVar[JobContext | None] = ContextVar("pgjobs_submitter", default=None)
-
-
-def call_for_job(job: JobContext, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """Make a call that ``job`` has submitted to a thread pool, with it as the ``parent_job``.
-
-    It isn't the ``running_job``, because the call must not be stopped or refused with the attempt.
-    """
-    token = _submitter.set(job)
-    try:
-        return call(*args, **kwargs)
-    finally:
-        _submitter.reset(token)
-
-
-def parent_job() -> JobContext | None:
-    """Return the job whose tenant and tags an enqueue in this thread or task inherits, if any."""
-    if (job := _running.get()) is not None:
-        return job
-    job = _submitter.get()
-    # A call that outlives its handler may be a loop that serves other jobs.
-    return None if job is None or job._has_ended else job  # noqa: SLF001
-
-
 def keep_partial_work() -> None:
     """Let the running handler's own result or exception count, although its timeout has passed.
 
