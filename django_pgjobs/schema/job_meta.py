@@ -74,6 +74,8 @@ OVERRULED: Final = "overruled"
 OUTAGES: Final = "outages"
 #: Its part of a chunk that has failed and was split.
 SPLIT: Final = "split"
+#: Digests of the mail that its failed attempts have queued, which the next attempt doesn't repeat.
+QUEUED_MAIL: Final = "queued_mail"
 #: The retry after this claim must start by ``expires_at``.
 EXPIRING_CLAIM: Final = "expiring_claim"
 #: It continues earlier work, so its rate limits don't charge it again.

@@ -26,6 +26,7 @@ from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, carried_columns
 from ...schema.job_meta import DATA, TAGS, TENANT_KEY
+from ...schema.mail_names import is_sent_email
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
 from ..access.actors import Actor, require
@@ -54,7 +55,8 @@ def clone(
     Raises:
         PermissionRequired: the actor may not clone jobs.
         OperationError: the job doesn't exist, it isn't registered in this process, it is a
-            Celery task, or the arguments were erased or don't match the handler's signature.
+            Celery task or an email that was sent, or the arguments were erased or don't match the
+            handler's signature.
     """
     require(actor, CLONE_JOB)
     check_reason(reason)
@@ -64,6 +66,11 @@ def clone(
     refuse_celery_task(registry.load(job.job_name))
     if arguments is None and is_erased(job.payload):
         raise OperationError(f"The arguments of job {job_id} were erased. Pass new ones.")
+    if is_sent_email(job.job_name, job.payload) and not (arguments or {}).get("content"):
+        raise OperationError(
+            f"Job {job_id} is an email whose content was deleted when it was sent or skipped, so "
+            "a clone would send nothing. Send the email again from your application."
+        )
     try:
         new_arguments = upcast_arguments(job) if arguments is None else arguments
         # Pass the original's arguments too, so that the enqueue recognizes the unedited ones. The

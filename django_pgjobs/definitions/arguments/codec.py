@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -66,6 +67,9 @@ _ANNOTATION_ADVICE: Final = (
 )
 _ADVICE_ELSEWHERE: Final = "In a step, an event or anywhere else, use"
 
+#: Whether text may contain NUL, as a job's result may. See ``payloads.allowing_nul``.
+allows_nul: Final = ContextVar("pgjobs_allows_nul", default=False)
+
 Path = tuple[Any, ...]
 
 
@@ -113,7 +117,7 @@ def to_json(value: Any, path: Path) -> Any:
 
 def checked_text(value: str, path: Path) -> str:
     """Return a string as it is, or raise InvalidPayload if PostgreSQL can't store it."""
-    if "\x00" in value:
+    if "\x00" in value and not allows_nul.get():
         raise _invalid(path, "contains a NUL character, which PostgreSQL cannot store.")
     if not value.isascii():
         try:

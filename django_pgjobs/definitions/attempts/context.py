@@ -37,6 +37,7 @@ from .logs import AttemptLog
 from .output import Output, OutputSink
 from .persistence import retry_through_outage
 from .progress import Progress
+from .queued_mail import QueuedMail, forget_mail
 from .reruns import RerunState
 from .results import load_parents
 from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
@@ -121,6 +122,8 @@ class JobContext(BaseWriter, BaseJobContext):
     _has_encrypted: bool = field(default=False, repr=False)
     # This attempt has saved a cursor or finished a step.
     _has_saved_progress: bool = field(default=False, repr=False)
+    # The mail that a retry must not queue again. Read it with queued_mail().
+    _queued_mail: QueuedMail | None = field(default=None, repr=False, compare=False)
     # The handler has enqueued a job that supersedes this one.
     _has_replaced_itself: bool = field(default=False, repr=False)
     # The handler has returned or raised.
@@ -284,6 +287,8 @@ class JobContext(BaseWriter, BaseJobContext):
         def store() -> None:
             store_cursor(self.id, self._fence_token, value, encrypts=encrypts_values(self))
 
+        # A retry resumes after the mail so far, so an equal mail that it sends is a new one.
+        forget_mail(self)
         with on_shard(self.database):
             retry_through_outage(self, store)
         self._has_saved_progress = True
