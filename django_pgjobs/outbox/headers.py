@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from ..definitions.arguments.secret_values import find_suspect
 from .events import CONTENT_TYPE
 
 #: See RFC 9110, section 5.
@@ -31,6 +32,22 @@ _TRANSPORT_HEADERS: Final = frozenset(
         "upgrade",
     }
 )
+
+#: The name of a header that holds a credential, such as ``X-Auth`` or ``X-Functions-Key``.
+_CREDENTIAL: Final = re.compile(
+    r"auth(?!or(?!i[sz]))|cookie|credential|jwt|pass(?:word|wd|phrase)|secret|session|token"
+    r"|(?<!partition[-_])(?<!public[-_])(?<!routing[-_])key$",
+    re.IGNORECASE,
+)
+
+
+def find_credentials(headers: Mapping[str, str]) -> dict[str, str]:
+    """Return the headers whose name or value looks like that of a credential."""
+    return {
+        name: value
+        for name, value in headers.items()
+        if value.strip() and (_CREDENTIAL.search(name) or find_suspect({name: value}))
+    }
 
 
 def parse_content_type(option: object) -> str:

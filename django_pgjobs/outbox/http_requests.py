@@ -68,12 +68,9 @@ class Request:
         self._has_ended = False
         self.ends_at = monotonic() + seconds
 
-    def start(self, url: str, body: bytes, headers: Mapping[str, str]) -> None:
-        """Start sending the request. Of headers whose names differ only in case, the last wins."""
-        merged = urllib3.HTTPHeaderDict()
-        for name, value in [*headers.items(), *_authorization(url).items()]:
-            merged[name] = value
-        start_thread(partial(self._run, url, body, merged))
+    def start(self, url: str, body: bytes, headers: urllib3.HTTPHeaderDict) -> None:
+        """Start sending the request, with headers from ``merge_headers``."""
+        start_thread(partial(self._run, url, body, headers))
 
     def end(self) -> urllib3.BaseHTTPResponse | Exception:
         """Stop the request if it is still running, and return its response or error."""
@@ -120,6 +117,14 @@ class Request:
     def _end_within(self, seconds: float) -> None:
         self.ends_at = min(self.ends_at, monotonic() + seconds)
         self._on_change()
+
+
+def merge_headers(url: str, headers: Mapping[str, str]) -> urllib3.HTTPHeaderDict:
+    """Return the headers to send to a URL. Of names that differ only in case, the last wins."""
+    merged = urllib3.HTTPHeaderDict()
+    for name, value in [*headers.items(), *_authorization(url).items()]:
+        merged[name] = value
+    return merged
 
 
 def _authorization(url: str) -> dict[str, str]:

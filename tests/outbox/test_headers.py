@@ -6,9 +6,19 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 
 from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
+from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.outbox.headers import find_credentials
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
-from tests.outbox.webhooks import configure, deliver, receiver, send, start_receiver, wait
+from tests.outbox.webhooks import (
+    configure,
+    deliver,
+    problems,
+    receiver,
+    send,
+    start_receiver,
+    wait,
+)
 
 __all__ = ["configure", "receiver", "start_receiver"]
 
@@ -49,12 +59,73 @@ def test_the_default_content_type_is_that_of_cloudevents(configure, receiver):
 
 
 def test_a_target_sends_its_content_type_and_headers(configure, receiver):
-    configure(CONTENT_TYPE="application/json; charset=utf-8", HEADERS={"X-Api-Key": "hunter2"})
+    configure(CONTENT_TYPE="application/json; charset=utf-8", HEADERS={"X-Version": "2"})
 
     deliver(receiver.url(200))
 
     assert sent(receiver, "content-type") == [["application/json; charset=utf-8"]]
-    assert receiver.requests[0][0]["X-Api-Key"] == "hunter2"
+    assert receiver.requests[0][0]["X-Version"] == "2"
+
+
+@pytest.mark.parametrize("for_customers", [None, True])
+def test_a_credential_is_not_sent_to_a_customer_and_its_event_waits(
+    configure, receiver, for_customers, caplog
+):
+    headers = {"Authorization": "hunter2"}
+    configure(HEADERS=headers, FOR_CUSTOMERS=for_customers, ADDRESS="https://own.invalid/")
+    (event,) = send(receiver.url(200))
+
+    wait("1s", "1h", "1h")
+
+    stored = str(list(JobAttempt.objects.values()))
+    assert receiver.requests == []
+    assert problems() == {Kind.FAILING}
+    assert "FOR_CUSTOMERS" in stored
+    assert "hunter2" not in stored + caplog.text
+
+    configure(HEADERS=headers, FOR_CUSTOMERS=False)
+    wait("1h")
+    assert event.status == "completed"
+    assert sent(receiver, "authorization") == [["hunter2"]]
+
+
+@pytest.mark.parametrize(("for_customers", "status"), [(None, 200), (None, 202), (True, 200)])
+def test_a_credential_is_sent_to_the_targets_own_address(
+    configure, receiver, for_customers, status
+):
+    configure(
+        HEADERS={"X-Api-Key": "hunter2"}, FOR_CUSTOMERS=for_customers, ADDRESS=receiver.url(200)
+    )
+
+    deliver(receiver.url(status))
+
+    assert sent(receiver, "x-api-key") == [["hunter2"]]
+
+
+def test_a_subclass_cannot_pass_a_shared_credential_on(configure, receiver, monkeypatch):
+    configure(BACKEND=f"{__name__}.PerCustomer", HEADERS={"X-Api-Key": "hunter2"})
+    monkeypatch.setitem(TOKENS, 1, "Bearer 1")
+    send(receiver.url(200), tenant=1)
+
+    wait("1s")
+
+    assert receiver.requests == []
+    assert "X-Api-Key" in JobAttempt.objects.get().error_message
+
+
+def test_credentials_are_recognized_by_name_or_value():
+    names = (
+        "authorization",
+        "Cookie",
+        "X-Auth",
+        "X-Hub-Secret",
+        "X-Functions-Key",
+        "Private-Token",
+    )
+    credentials = dict.fromkeys(names, "a") | {"X-Client": "Bearer 0123456789abcdef"}
+    others = dict.fromkeys(("User-Agent", "X-Author", "X-Routing-Key", "Api-Version"), "a")
+
+    assert find_credentials(credentials | others | {"X-Token": ""}) == credentials
 
 
 def test_each_customer_gets_their_own_token(configure, receiver, monkeypatch):
