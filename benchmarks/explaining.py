@@ -65,6 +65,7 @@ def explain_claim_and_completion(
         "fence_tokens": [job.fence_token for job in jobs],
         "results": [None] * len(jobs),
         "logs": [None] * len(jobs),
+        "cleaned": None,
         "successors": None,
         "is_settled": False,
         "worker_id": "explain",

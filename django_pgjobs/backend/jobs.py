@@ -27,7 +27,8 @@ from ..adapters.compat import Task, TaskError, TaskResult, TaskResultStatus
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode_result
 from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.errors import class_path, format_traceback
+from ..definitions.attempts.error_masks import find_mask
+from ..definitions.attempts.errors import MAX_TRACEBACK, class_path, format_traceback
 from ..definitions.attempts.refusals import with_restart_advice
 from ..definitions.definition import JobDefinition
 from ..definitions.django_tasks import DjangoTaskDefinition
@@ -38,7 +39,7 @@ from ..states import FINAL, JobStatus, Outcome
 from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
 from .context import PgJobsTaskContext
-from .logs import logged_as_cancelled
+from .logs import logged_as_cancelled, logged_with_mask
 from .options import resolve_options
 from .results import as_json, find_result, running_result
 from .tasks import job_name_for_task
@@ -146,15 +147,17 @@ def send_finished(
         _send("task_finished", result)
         return
     _update_result(result, status=TaskResultStatus.FAILED)
-    result.errors.append(
-        TaskError(exception_class_path=class_path(error), traceback=format_traceback(error))
-    )
+    traceback = format_traceback(error)
+    if mask := find_mask(context):
+        traceback = mask.apply(traceback, MAX_TRACEBACK)
+    result.errors.append(TaskError(exception_class_path=class_path(error), traceback=traceback))
     try:
         # Raise the error again, because receivers read it from sys.exc_info(). For an async task,
         # this runs in another thread, where that would be empty.
         raise error
     except BaseException:
-        _send_failure(result, is_cancelled=outcome is Outcome.CANCELLED)
+        with logged_with_mask(mask):
+            _send_failure(result, is_cancelled=outcome is Outcome.CANCELLED)
 
 
 def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:

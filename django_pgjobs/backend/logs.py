@@ -1,7 +1,8 @@
-"""Keep the cancellation of a task out of error reports.
+"""Adjust the record in which Django's own receiver of ``task_finished`` logs a failed task.
 
-Django has no status for it, so a cancelled task is ``FAILED``. Django's own receiver of
-``task_finished`` logs that as an error, which its default logging mails to ``ADMINS``.
+Django has no status for a cancellation, so a cancelled task is ``FAILED``. Django logs that as an
+error, which its default logging mails to ``ADMINS``. The record of any failure also has the
+exception, which may quote an encrypted argument.
 """
 
 from __future__ import annotations
@@ -12,10 +13,15 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
+from ..definitions.attempts.error_masks import ErrorMask
 from ..outcomes import Cancel
+from ..sentry.marks import IS_REPORTED
 
 #: The id of the cancelled task whose ``task_finished`` is being sent.
 _cancelled_id: Final = ContextVar[str | None]("pgjobs_cancelled_task", default=None)
+
+#: The mask of the task with encrypted arguments whose ``task_finished`` is being sent.
+_mask: Final = ContextVar[ErrorMask | None]("pgjobs_task_mask", default=None)
 
 
 @contextmanager
@@ -26,6 +32,27 @@ def logged_as_cancelled(result_id: str) -> Iterator[None]:
         yield
     finally:
         _cancelled_id.reset(token)
+
+
+@contextmanager
+def logged_with_mask(mask: ErrorMask | None) -> Iterator[None]:
+    """Mask the error in Django's log record about a task's end."""
+    token = _mask.set(mask)
+    try:
+        yield
+    finally:
+        _mask.reset(token)
+
+
+def _mask_error(record: logging.LogRecord) -> bool:
+    """A log filter: replace an exception that quotes an encrypted argument. Pass all records."""
+    mask = _mask.get()
+    error = record.exc_info[1] if record.exc_info else None
+    if mask is not None and error is not None and (masked := mask.loggable(error)) is not error:
+        record.exc_info = (type(masked), masked, None)
+        # Sentry gets the original from the worker, and can't tell that this one is a duplicate.
+        setattr(record, IS_REPORTED, True)
+    return True
 
 
 def _lower_level(record: logging.LogRecord) -> bool:
@@ -42,5 +69,6 @@ def _lower_level(record: logging.LogRecord) -> bool:
     return logging.getLogger(record.name).isEnabledFor(logging.INFO)
 
 
-logging.getLogger("django.tasks").addFilter(_lower_level)
-logging.getLogger("django_tasks").addFilter(_lower_level)
+for _logger in map(logging.getLogger, ("django.tasks", "django_tasks")):
+    _logger.addFilter(_lower_level)
+    _logger.addFilter(_mask_error)

@@ -10,17 +10,21 @@ option that lists the exceptions that a task expects.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
+from ..definitions.arguments.task_arguments import name_arguments
 from ..definitions.attempts.context import JobContext, is_final_error
 from ..definitions.attempts.errors import class_path, fingerprint_error, format_traceback
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.stderr import message_without_arguments
+from ..definitions.definition import JobDefinition
 from ..outcomes import Snooze
 from ..states import EXPECTED_FINGERPRINT
 from ..store.finish import UnsuccessfulEnding
+from .messages import read_call
 
 #: An attribute of a task's exception: whether it is in the task's ``throws``.
 IS_IN_THROWS: Final = "is_in_throws_for_pgjobs"
@@ -54,6 +58,14 @@ class TaskLifecycle(Lifecycle):
     def acknowledges_early(self, max_attempts: int | None) -> bool:
         """Return whether the task lacks ``acks_late``, so that its job has only one attempt."""
         return max_attempts == 1
+
+    def call_arguments(
+        self, definition: JobDefinition, stored: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        """Return the arguments in the task's message, unless its body isn't JSON."""
+        if (call := read_call(stored)) is None:
+            return {}
+        return name_arguments(call.args or (), call.kwargs or {}, definition.task_parameters)
 
     def amend_ending(
         self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException

@@ -20,6 +20,7 @@ from psycopg import errors
 
 from .. import signals
 from ..conf.releases import release_or_checksum
+from ..definitions.arguments.removal import clean_arguments_of
 from ..states import JobStatus
 from ..store.handlers import complete_committed_jobs
 from ..store.maintenance.upkeep import (
@@ -98,7 +99,7 @@ class Reaper:
         self._last_run = None
         self._last_connection = connection
         # First complete the jobs whose handlers have already committed, so that none is reaped.
-        complete_committed_jobs(connection, limit=batch_size)
+        complete_committed_jobs(connection, limit=batch_size, clean=clean_arguments_of)
         # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
         current = _RunClocks(on_server=clock.now, in_process=monotonic())

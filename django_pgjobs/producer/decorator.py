@@ -194,6 +194,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         encrypt: True, or the names of the arguments to encrypt at rest. Defaults to
             ``PGJOBS["ENCRYPT"]``.
         redact: the names of arguments that the admin and ``pgjobs_show`` don't display.
+            Sentry and traces get only the class and the stack of such a job's errors.
         large_payload: accept arguments up to ``PGJOBS["MAX_STORED_PAYLOAD_BYTES"]`` at an enqueue,
             and keep them in the job's row.
         cron: run it on a schedule, such as ``"0 6 * * *"``. None declares no schedule.

@@ -1,9 +1,9 @@
 """Report jobs to Sentry: a scope and a transaction for each attempt, and an event at death.
 
 *Scope* and *transaction* are Sentry's terms: the data that is attached to events, and the trace of
-one operation. An attempt is *private* if its job has encrypted arguments. Its events are then
-*scrubbed* of anything that could contain them (scrubbing.py). A *check-in* tells Sentry's cron
-monitoring about a scheduled run (check_ins.py).
+one operation. An attempt is *private* if its job has encrypted or redacted arguments. Its events
+are then *scrubbed* of anything that could contain them (scrubbing.py). A *check-in* tells Sentry's
+cron monitoring about a scheduled run (check_ins.py).
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class Reporter:
         """Give an attempt, or the attempts of a chunk, their own scope and transaction.
 
         Args:
-            is_private: whether the jobs have encrypted arguments.
+            is_private: whether the jobs have encrypted or redacted arguments.
         """
         first = contexts[0]
         running = _AttemptState(is_private)

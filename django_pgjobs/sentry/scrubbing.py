@@ -1,4 +1,4 @@
-"""Keep the arguments of a job that encrypts them out of Sentry's events.
+"""Keep the arguments of a job that encrypts or redacts them out of Sentry's events.
 
 Searching for their values isn't enough: a message may have a truncated or transformed copy. So
 everything that the project's code can put a value in is withheld.
@@ -89,7 +89,7 @@ def _probe_scrubbers() -> bool:
 
 
 SCRUBBING: Final = Assumption(
-    "sentry-sdk", "it would see encrypted arguments and is turned off", _probe_scrubbers
+    "sentry-sdk", "it would see hidden arguments and is turned off", _probe_scrubbers
 )
 
 

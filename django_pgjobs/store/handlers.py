@@ -12,7 +12,7 @@ query or holds its locks.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from datetime import timedelta
@@ -200,14 +200,21 @@ def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -
 
 
 def find_committed_jobs(connection: Executor, *, limit: int) -> list[tuple[Any, ...]]:
-    """Return the job id, fencing token and worker id of each attempt that has a receipt."""
+    """Return the id, fencing token, worker id, name and payload of each job with a receipt."""
     return run(connection, "handlers/find_committed_jobs", {"limit": limit})
 
 
-def complete_committed_jobs(connection: Executor, *, limit: int) -> None:
-    """Complete the jobs that have a receipt, in case their workers can't."""
-    for job_id, fence_token, worker_id in find_committed_jobs(connection, limit=limit):
+def complete_committed_jobs(
+    connection: Executor, *, limit: int, clean: Callable[[str, str], str | None]
+) -> None:
+    """Complete the jobs that have a receipt, in case their workers can't.
+
+    ``clean`` returns ``Success.cleaned_arguments`` for a job's name and payload.
+    """
+    committed = find_committed_jobs(connection, limit=limit)
+    for job_id, fence_token, worker_id, job_name, payload in committed:
         if success := read_receipt(connection, job_id, fence_token):
+            success.cleaned_arguments = clean(job_name, payload)
             complete_jobs(connection, [success], worker_id=worker_id)
 
 

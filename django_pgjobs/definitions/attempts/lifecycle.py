@@ -7,7 +7,7 @@ needs no knowledge of either. The class here handles steps, and celery/outcomes.
 2. ``must_defer_cancellation`` and ``abort`` if a running handler has to be stopped.
 3. ``handled_error`` and ``after_call`` when the handler has ended.
 4. ``check_success`` when the middleware has returned too.
-5. ``amend_ending`` and ``retried_step`` if the attempt didn't succeed.
+5. ``amend_ending``, ``call_arguments`` and ``retried_step`` if the attempt didn't succeed.
 
 A context's *journal* tracks the handler's steps, and is None if it has called none. An *ending* is
 the outcome to store for an attempt that didn't succeed.
@@ -16,8 +16,9 @@ the outcome to store for an attempt that didn't succeed.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from asgiref.sync import sync_to_async
 
@@ -28,6 +29,7 @@ from .shutdowns import signal_exit_codes, wait_for_stop_signal
 
 if TYPE_CHECKING:
     from ...store.finish import UnsuccessfulEnding
+    from ..definition import JobDefinition
     from ..steps.records import StepRetry
     from .context import JobContext
 
@@ -114,6 +116,12 @@ class Lifecycle:
             # Despite its name, this field has the counts of all free retries, by cause.
             outages=journal.free_retries,
         )
+
+    def call_arguments(
+        self, definition: JobDefinition, stored: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        """Return what the project's code gets of these arguments, and an error may thus quote."""
+        return definition.by_name(stored)
 
     def retried_step(self, context: JobContext, error: BaseException) -> StepRetry | None:
         """If ``error`` suspends the job in order to retry a step, return that step's failure.

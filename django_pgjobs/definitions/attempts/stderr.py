@@ -10,10 +10,9 @@ from textwrap import indent
 from typing import Any, Final
 
 from ..arguments.masking import mask_text
-from ..registry import registry
-from ..steps.values import job_may_have_secrets
 from .context import JobContext
 from .errors import MAX_MESSAGE, MAX_TRACEBACK, error_chain, error_message_text, storable
+from .privacy import is_private_attempt
 
 #: How much of the end of stderr is kept. More is masked first, so that the cut exposes no secret.
 _KEPT_CHARACTERS: Final = 2_000
@@ -50,19 +49,13 @@ def with_stderr(traceback: str, error: BaseException, context: JobContext) -> st
     It is for operators, so it stays out of the error's message, which sites show to their users.
     """
     stderr = _find_stderr(error)
-    if stderr and not _has_private_arguments(context):
+    # Programs quote their input, and errors are stored and shown in plain text.
+    if stderr and not is_private_attempt(context):
         # The prefix keeps a Python program's frames from being read as the job's.
         stderr = indent(mask_text(stderr), "stderr: ")
         cut = "stderr: …" if len(stderr) > _KEPT_CHARACTERS else ""
         traceback = f"{traceback.rstrip()}\n{cut}{stderr[-_KEPT_CHARACTERS:]}"
     return storable(traceback, MAX_TRACEBACK)
-
-
-def _has_private_arguments(context: JobContext) -> bool:
-    # Programs quote their input, and errors are stored and shown in plain text.
-    definition = registry.peek(context.name)
-    is_redacted = definition is not None and definition.redact
-    return bool(is_redacted or context._has_encrypted or job_may_have_secrets(context.name))  # noqa: SLF001
 
 
 def _find_stderr(error: BaseException) -> str:

@@ -30,9 +30,9 @@ from ...schema.job_meta import BEGAN_AT, ENQUEUED_AT, TRACE, parse_meta
 from ...store.enqueue import NewJob
 from ..arguments.encryption import has_encrypted
 from ..arguments.payloads import encode
-from ..steps.values import job_may_have_secrets
 from .chunks import ChunkedJob
 from .context import JobContext, claimed_meta
+from .privacy import is_private_attempt, is_private_job
 
 _SYSTEM: Final = "django_pgjobs"
 _OBSERVER: Final = "The tracer"
@@ -82,7 +82,10 @@ def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[GuardedSpan, list[NewJob]]
         try:
             yield span, traced
         except Exception as error:
-            span.record_error(error, is_private=any(has_encrypted(job.payload) for job in jobs))
+            is_private = any(
+                has_encrypted(job.payload) or is_private_job(job.job_name) for job in jobs
+            )
+            span.record_error(error, is_private=is_private)
             raise
 
 
@@ -129,7 +132,8 @@ def _processing(context: JobContext) -> Iterator[None]:
             raise
         except BaseException as error:
             if find_suspension(error) is None:
-                GuardedSpan(span).record_error(error, is_private=_is_private(context))
+                is_private = any(map(is_private_attempt, _jobs_in_call(context)))
+                GuardedSpan(span).record_error(error, is_private=is_private)
             raise
 
 
@@ -216,13 +220,6 @@ def _attached(context: Context) -> Iterator[None]:
         yield
     finally:
         detach(token)
-
-
-def _is_private(context: JobContext) -> bool:
-    """Return whether the job has encrypted arguments, which an error's message may quote."""
-    if job_may_have_secrets(context.name):
-        return True
-    return any(job._has_encrypted for job in _jobs_in_call(context))  # noqa: SLF001
 
 
 def _record_without_message(span: Span, error: BaseException) -> None:

@@ -11,6 +11,7 @@ from ...conf import get_settings
 from ...definitions.arguments.encryption import encrypt_arguments
 from ...definitions.arguments.payloads import encode
 from ...definitions.arguments.protection import names_to_encrypt
+from ...definitions.arguments.removal import REMOVED_MARK
 from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
 from ...definitions.arguments.task_arguments import name_arguments
 from ...definitions.definition import JobDefinition
@@ -33,8 +34,11 @@ def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int
 
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
+            Or it comes from a completed job, and has the placeholder for a removed secret.
         ImproperlyConfigured: there is no key to encrypt with.
     """
+    if REMOVED_MARK in payload:
+        _refuse_removed_secret(payload, definition)
     conf = get_settings()
     encrypts_by_default = conf.encrypt and definition.encrypt is None
     if definition.encrypt or encrypts_by_default:
@@ -89,6 +93,16 @@ def warn_of_secret(job_name: str, name: str) -> None:
     """Warn once about a secret argument, naming remedies that also suit tasks and events."""
     remedies = "encrypt it with PGJOBS['ENCRYPT'], or expire it with PGJOBS['JOB_RETENTION']"
     _warn_once(f"The argument {name!r} of {job_name} {_ADVICE}, {remedies}.", "allow")
+
+
+def _refuse_removed_secret(payload: str, definition: JobDefinition) -> None:
+    for name, value in definition.by_name(json.loads(payload)).items():
+        if REMOVED_MARK in encode(value):
+            raise InvalidPayload(
+                f"The argument {name!r} of {definition.name} comes from a completed job, whose "
+                "passwords and API keys were removed. Pass the real value again.",
+                argument=name,
+            )
 
 
 def _report_secret(problem: str, name: str) -> None:

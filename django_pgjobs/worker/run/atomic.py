@@ -23,6 +23,7 @@ from django.db import IntegrityError, OperationalError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import CheckViolation, SerializationFailure
 
+from ...definitions.arguments.removal import clean_arguments
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.transactions import HandlerTransaction
 from ...exceptions import LeaseLost
@@ -41,6 +42,7 @@ from ...store.handlers import (
 )
 from ..attempts import Attempt
 from .outcomes import end_attempt
+from .outcomes.masking import loggable_error
 from .outcomes.reporting import log
 
 #: The insert into the history can fail while the maintenance process attaches today's partition.
@@ -60,6 +62,7 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> RecordedSucc
     # The previous attempt may have committed a receipt just as another statement requeued the job.
     # That statement couldn't see the receipt, so look for it before calling the handler again.
     if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
+        committed.cleaned_arguments = clean_arguments(attempt.job.payload, attempt.definition)
         return committed
     handler_transaction = HandlerTransaction(attempt.context)
     outcome = None
@@ -82,7 +85,7 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> RecordedSucc
             "did not run: id=%s name=%s",
             attempt.job.id,
             attempt.job.job_name,
-            exc_info=True,
+            exc_info=loggable_error(attempt, error),
         )
     return outcome
 

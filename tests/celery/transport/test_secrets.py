@@ -8,6 +8,7 @@ from celery import Celery
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.testing import run_jobs
 from tests.management.calls import run
 from tests.security.secret_links import LINK, first_warning, summaries
 
@@ -22,7 +23,7 @@ def mail(monkeypatch):
 
     @app.task(name="mail.send", bind=True, shared=False, lazy=False)
     def send(self, to, password=None):
-        pass
+        raise PermissionError(f"{self.name}: {to} is not {password}")
 
     register(app, registry, [send.name])
     return send
@@ -57,6 +58,15 @@ def test_harmless_allowed_and_encrypted_arguments_cause_no_warning(mail, setting
         mail.delay("jane", "canary")
 
     assert not caplog.messages
+
+
+def test_an_error_quotes_no_encrypted_argument_but_names_its_task(mail, settings):
+    settings.PGJOBS = settings.PGJOBS | {"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}
+    mail.delay("jane", "canary")
+
+    (run,) = run_jobs(raise_errors=False)
+
+    assert run.job.error_message == "mail.send: [to] is not [password]"
 
 
 def test_the_report_says_how_to_encrypt_or_expire_arguments():

@@ -9,6 +9,7 @@ from django.contrib.auth.models import Group
 from django.db import connections, transaction
 
 from django_pgjobs import JobContext, Retry, signals
+from django_pgjobs.definitions.arguments.removal import clean_arguments_of
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.definitions.registry import Registry
@@ -223,7 +224,7 @@ def test_the_receipts_of_all_workers_complete_their_jobs_with_result_and_log(db)
         rows.insert("job_cursors", job_id=job.id, fence_token=1, cursor="1")
         handlers.save_receipt(wrapper, Success(job.id, job.fence_token, "7", log="Paid."))
 
-    handlers.complete_committed_jobs(wrapper, limit=2)
+    handlers.complete_committed_jobs(wrapper, limit=2, clean=clean_arguments_of)
 
     assert list(CompletedJob.objects.values_list("result", "log")) == [(7, "Paid.")] * 2
     assert ActiveJob.objects.get() == unfinished

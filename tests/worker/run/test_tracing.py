@@ -229,6 +229,24 @@ def test_only_the_spans_of_an_unencrypted_job_quote_its_errors(spans, settings, 
         assert (account in span.to_json()) is not encrypt
 
 
+def test_the_spans_of_a_job_with_a_redacted_argument_quote_no_error(spans, declare):
+    account = "canary"
+
+    @declare(redact=["account"])
+    def pay(account):
+        raise ConnectionError(account)
+
+    pay.enqueue(account)
+    run_jobs(raise_errors=False)
+    with pytest.raises(ConnectionError), tracing.sending([pay.prepare(account).row]):
+        raise ConnectionError(account)
+
+    *_, process, send = spans()
+    for span in (process, send):
+        assert span.events[0].attributes["exception.type"] == "ConnectionError"
+        assert account not in span.to_json()
+
+
 class Crashed(Exception):
     pass
 

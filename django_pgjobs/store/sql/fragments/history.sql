@@ -3,6 +3,17 @@
 -- kept_columns(job): the columns that a job takes along to the history.
 @job.@KEPT
 
+-- completed_columns(job, cleaned): like kept_columns, with the arguments in `cleaned`, which lack their secrets.
+@job.@KEPT EXCLUDE (payload),
+CASE
+    -- A waiting job may still get the arguments of a debounced job that has completed. See lock_outdated.
+    WHEN @cleaned IS NULL OR @is_debounced(@job) THEN @job.payload
+    -- An argument that was encrypted while the job ran stays encrypted.
+    ELSE @job.payload || (@cleaned - ARRAY(
+        SELECT argument.key FROM jsonb_each(@job.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
+    ))
+END AS payload
+
 -- move_to_history(jobs): insert the rows that the statement has deleted from jobs_active.
 -- They have kept_columns, and the columns of their outcome that are selected below. Follow this with
 -- RETURNING after_end, so that the end of a job and its consequences commit together.

@@ -27,6 +27,7 @@ from django.dispatch import Signal
 
 from .... import signals
 from ....definitions.arguments.payloads import encode_not_stored
+from ....definitions.arguments.removal import clean_arguments
 from ....definitions.attempts.chunks import ChunkedJob, Completion
 from ....definitions.attempts.context import (
     StopReason,
@@ -45,6 +46,7 @@ from ...attempts import Attempt, Phase
 from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
 from .failures import classify, requeued
+from .masking import mask_ending, mask_message
 from .reporting import asend, log, prepare_report, send
 
 #: Seconds that an interrupted handler's thread gets to send the signals before another one does.
@@ -114,6 +116,8 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
         # The handler may have stopped only because it was told that its lease was lost. After an
         # outage the lease may still be valid, and unfinished work must not be recorded as final.
         outcome = requeued(attempt)
+    if isinstance(outcome, UnsuccessfulEnding):
+        outcome = mask_ending(attempt, outcome)
     report = prepare_report(attempt, outcome, error)
     with attempt.lock:
         if attempt.outcome is not None:
@@ -148,11 +152,12 @@ def build_success(attempt: Attempt, result: Any) -> Success:
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"
-        reason = error_message_text(error)
+        reason = mask_message(attempt, error_message_text(error))
         log(logging.ERROR, message, reason, job.id, job.job_name)
         # In place of the result, store a note on why it is missing.
         outcome.result = encode_not_stored(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
+    outcome.cleaned_arguments = clean_arguments(job.payload, attempt.definition)
     return outcome
 
 

@@ -22,9 +22,8 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
-from ....conf import get_settings
-from ....definitions.arguments.encryption import has_encrypted
 from ....definitions.attempts.context import StopReason, tell_to_stop
+from ....definitions.attempts.privacy import is_private_attempt
 from ....definitions.definition import JobDefinition
 from ....outcomes import Retry
 from ....sentry import find_reporter
@@ -35,6 +34,7 @@ from ....store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ....store.maintenance.upkeep import ReapedAttempt
 from ...attempts import Attempt
 from ...watchdog import run_in_thread
+from .masking import loggable_error
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -49,12 +49,10 @@ def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContext
 
 @contextmanager
 def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
-    encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
-    # The payload may be encrypted although this code no longer asks for that.
-    is_private = bool(encrypts) or any(
-        has_encrypted(member.job.payload) for member in attempt.chunk_members
-    )
     contexts = [member.context for member in attempt.chunk_members]
+    # The worker may have a registry of its own, so ask the definition too.
+    is_declared = bool(definition.encrypt or definition.redact)
+    is_private = is_declared or any(map(is_private_attempt, contexts))
     stack = ExitStack()
     with errors_logged(_SENTRY_FAILED):
         if reporter := find_reporter():
@@ -141,7 +139,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         context.tenant_id,
         (attempt.seconds or 0) * 1000,
         context.worker_id,
-        exc_info=error if is_error else None,
+        exc_info=loggable_error(attempt, error) if is_error and error is not None else None,
         extra=extra | _tell_sentry(attempt, error, stored),
     )
 

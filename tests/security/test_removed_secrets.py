@@ -1,0 +1,253 @@
+"""A completed job keeps no password or API key, and everything else."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from uuid import uuid4
+
+import pytest
+from django.db import connection
+from django.utils import timezone
+
+from django_pgjobs import JobContext, operations
+from django_pgjobs.definitions.arguments.encryption import (
+    encrypt_arguments,
+    new_key,
+    stored_arguments,
+)
+from django_pgjobs.definitions.arguments.removal import (
+    REMOVED,
+    clean_arguments,
+    clean_arguments_of,
+)
+from django_pgjobs.exceptions import InvalidPayload, OperationError
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.states import Outcome
+from django_pgjobs.store import handlers
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding, end_attempts, record_job
+from django_pgjobs.testing import advance, run_jobs
+from tests.app.tasks import task
+from tests.producer.attempts import running
+from tests.store.calls import WORKER, claim_jobs
+
+pytestmark = pytest.mark.django_db
+
+SECRET = "hunter2"
+
+
+@dataclass
+class Login:
+    user: str
+    password: str
+
+
+@task
+def create_user(name, password, *others):
+    assert password == SECRET
+
+
+@pytest.fixture
+def calls():
+    return []
+
+
+@pytest.fixture
+def make(declare, calls):
+    """Return a function that declares a job which takes any arguments."""
+
+    def connect(**arguments):
+        calls.append(arguments)
+
+    return lambda **options: declare(name="connect", **options)(connect)
+
+
+def kept(handle):
+    return stored_arguments(CompletedJob.objects.get(pk=handle.id))
+
+
+@pytest.mark.parametrize("options", [{}, {"atomic": True}, {"unique_by": ["password"]}])
+def test_the_handler_gets_a_password_and_the_history_does_not(declare, calls, options):
+    @declare(**options)
+    def connect(host, password):
+        calls.append(password)
+
+    handle = connect.enqueue("crm", SECRET)
+    run_jobs()
+
+    assert calls == [SECRET]
+    assert kept(handle) == {"host": "crm", "password": REMOVED}
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda text: {"clientSecret": text},
+        lambda text: {"config": {"hosts": [{"X-Api-Key": text, "port": 1}]}},
+        lambda text: {"refresh_token": (text, None)},
+        lambda text: {"by_id": {7: {"passphrase": text}}},
+    ],
+    ids=["camel case", "nested", "tuple", "integer keys"],
+)
+def test_a_secret_is_found_by_its_name_at_any_depth(make, build):
+    handle = make().enqueue(**build(SECRET))
+    run_jobs()
+
+    assert kept(handle) == build(REMOVED)
+
+
+def test_an_objects_field_is_removed(declare):
+    @declare
+    def connect(login: Login):
+        assert login.password == SECRET
+
+    handle = connect.enqueue(Login("ann", SECRET))
+    run_jobs()
+
+    assert kept(handle)["login"].data == {"user": "ann", "password": REMOVED}
+
+
+def test_a_tasks_arguments_are_removed_by_position_and_by_keyword():
+    results = [create_user.enqueue("ann", SECRET, "x"), create_user.enqueue("bo", password=SECRET)]
+    run_jobs()
+
+    by_position, by_keyword = (create_user.get_result(result.id) for result in results)
+    assert by_position.args == ["ann", REMOVED, "x"]
+    assert (by_keyword.args, by_keyword.kwargs) == (["bo"], {"password": REMOVED})
+    with pytest.raises(InvalidPayload, match="'password'"):
+        create_user.enqueue(*by_position.args)
+
+
+def test_redact_removes_only_a_token(make):
+    handle = make(redact=["email", "token"]).enqueue(email="ann@example.com", token=SECRET)
+    run_jobs()
+
+    assert kept(handle) == {"email": "ann@example.com", "token": REMOVED}
+
+
+def test_ids_and_values_that_are_not_text_stay_and_can_be_cloned(make, calls):
+    arguments = {
+        "page_token": "page-2",
+        "authorization": "auth_81",
+        "plan": "Basic subscription",
+        "key": "7",
+        "is_secret": True,
+        "api_key": uuid4(),
+        "password": "",
+        "note": f"It says {REMOVED}.",
+    }
+    handle = make().enqueue(**arguments)
+    run_jobs()
+    operations.clone(handle.id)
+    run_jobs()
+
+    assert calls == [arguments, arguments]
+
+
+def test_a_clone_needs_the_password_again(make, calls):
+    handle = make().enqueue(password=SECRET)
+    run_jobs()
+
+    with pytest.raises(OperationError, match="'password'"):
+        operations.clone(handle.id)
+    operations.clone(handle.id, {"password": "new"})
+    run_jobs()
+
+    assert calls == [{"password": SECRET}, {"password": "new"}]
+
+
+@pytest.mark.parametrize("values", [{"SECRETS": "allow"}, {"ENCRYPT": True}])
+def test_an_allowed_or_encrypted_password_stays(make, settings, values):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], **values}
+    handle = make().enqueue(password=SECRET)
+    run_jobs()
+
+    assert kept(handle) == {"password": SECRET}
+
+
+def test_the_hook_and_the_redrive_of_a_dead_job_get_its_password(declare, calls):
+    @declare
+    def undo(password):
+        calls.append(password)
+
+    @declare(max_attempts=1, on_failure=undo)
+    def connect(context: JobContext, password):
+        calls.append(password)
+        assert context.claims > 1
+
+    handle = connect.enqueue(SECRET)
+    run_jobs(raise_errors=False)
+    handle.redrive()
+    run_jobs()
+
+    assert calls == [SECRET] * 3
+    assert SECRET not in str(list(CompletedJob.objects.values()))
+
+
+def test_a_debounced_job_keeps_the_arguments_that_an_earlier_one_may_get(make):
+    handle = make(debounce="1s", unique_by=[]).enqueue(password=SECRET)
+    advance("2s")
+    run_jobs()
+
+    assert kept(handle) == {"password": SECRET}
+
+
+def test_an_argument_that_is_encrypted_meanwhile_stays_encrypted(declare, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+
+    @declare(name="connect")
+    def connect(login, api_key):
+        row = ActiveJob.objects.get()
+        payload = encrypt_arguments(row.payload, ["login"], job_name="connect", tenant_id=0)
+        ActiveJob.objects.update(payload=payload)
+
+    connect.enqueue({"user": "ann@example.com", "password": SECRET}, SECRET)
+    run_jobs()
+
+    payload = CompletedJob.objects.get().payload
+    assert (list(payload["login"]), payload["api_key"]) == (["$encrypted"], REMOVED)
+
+
+@pytest.mark.usefixtures("tables")
+def test_a_successor_that_never_runs_keeps_no_password(make, calls):
+    connect = make(unique_by=[])
+    old = connect.enqueue(password="old")
+    with running():
+        old.cancel()
+        new = connect.enqueue(password=SECRET)
+    run_jobs()
+
+    assert calls == [{"password": "old"}]
+    assert (new.status, kept(new)) == ("completed", {"password": REMOVED})
+
+
+@pytest.mark.parametrize("completer", ["maintenance", "the next attempt"])
+def test_a_job_with_a_receipt_keeps_no_password(make, calls, completer):
+    handle = make(atomic=True).enqueue(password=SECRET)
+    (job,) = claim_jobs(connection).jobs
+    if completer == "the next attempt":
+        # The job is requeued just before its receipt commits.
+        ending = UnsuccessfulEnding(
+            id=job.id, fence_token=job.fence_token, outcome=Outcome.RELEASED, delay=timedelta(0)
+        )
+        zero = timedelta(0)
+        end_attempts(connection, [ending], worker_id=WORKER, backoff_base=zero, backoff_cap=zero)
+    handlers.save_receipt(connection, Success(job.id, job.fence_token, None))
+
+    if completer == "maintenance":
+        handlers.complete_committed_jobs(connection, limit=1, clean=clean_arguments_of)
+    else:
+        run_jobs()
+
+    assert (calls, kept(handle)) == ([], {"password": REMOVED})
+
+
+def test_a_job_that_ran_without_a_row_keeps_no_password(make):
+    connect = make()
+    row = connect.prepare(host="crm", password=SECRET).row
+    cleaned = clean_arguments(row.payload, connect.definition)
+    success = Success(1, 0, None, cleaned_arguments=cleaned)
+
+    record_job(connection, row, success, worker_id=WORKER, began_at=timezone.now())
+
+    assert kept(success) == {"host": "crm", "password": REMOVED}
