@@ -47,6 +47,7 @@ from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
 from .failures import classify, requeued
 from .masking import mask_ending, mask_message
+from .repeated_mail import with_queued_mail
 from .reporting import asend, log, prepare_report, send
 
 #: Seconds that an interrupted handler's thread gets to send the signals before another one does.
@@ -118,6 +119,7 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
         outcome = requeued(attempt)
     if isinstance(outcome, UnsuccessfulEnding):
         outcome = mask_ending(attempt, outcome)
+        outcome = with_queued_mail(attempt, outcome, error)
     report = prepare_report(attempt, outcome, error)
     with attempt.lock:
         if attempt.outcome is not None:
