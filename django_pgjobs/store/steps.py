@@ -257,9 +257,20 @@ def check_awaited(connection: Executor, job_id: int, step: Step) -> AwaitedState
     return None if is_circular is None else AwaitedState(is_circular=is_circular)
 
 
-def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> AwaitedState:
-    """Return the outcomes of the job, or of the batch's members, that a step waits for."""
-    params = {"awaited_id": step.awaited_id, "kind": step.kind, "max_bytes": max_bytes}
+def read_awaited(
+    connection: Executor, step: Step, *, max_bytes: int, large_bytes: int, room_for_large: int
+) -> AwaitedState:
+    """Return the outcomes of the job, or of the batch's members, that a step waits for.
+
+    If they take more than ``room_for_large``, results of more than ``large_bytes`` are left out.
+    """
+    params = {
+        "awaited_id": step.awaited_id,
+        "kind": step.kind,
+        "max_bytes": max_bytes,
+        "large_bytes": large_bytes,
+        "room_for_large": room_for_large,
+    }
     return fetch_rows(connection, "steps/read_awaited", params, AwaitedState)[0]
 
 

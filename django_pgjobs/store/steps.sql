@@ -207,9 +207,11 @@ LEFT JOIN jobs_active AS waiter ON waiter.id = %(job_id)s::bigint
 
 -- steps/read_awaited: read the outcome of the job, or of the members of the batch, that a job waits for.
 --
--- awaited_id  bigint
--- kind        text    job or batch
--- max_bytes   bigint
+-- awaited_id      bigint
+-- kind            text    job or batch
+-- max_bytes       bigint
+-- large_bytes     bigint  a result of more than this is large
+-- room_for_large  bigint  if the outcomes take more than this, the large results are left out
 --
 -- A batch includes the existing jobs that held the keys of its members, and the outcomes saved for deleted members.
 --
@@ -236,11 +238,24 @@ found AS MATERIALIZED (
     UNION ALL
     @member_outcomes((SELECT batch.id FROM batch))
 ),
-ended AS MATERIALIZED (
-    SELECT DISTINCT ON (found.id) found.id, found.job_name, found.status, found.result, found.error_message, found.is_lost
+reported AS MATERIALIZED (
+    SELECT DISTINCT ON (found.id) found.id, found.job_name, found.status, found.result, found.error_message, found.is_lost,
+        coalesce(octet_length(found.result::text), 0) AS result_size,
+        octet_length(concat(found.id, found.job_name, found.status, found.error_message)) AS other_size
     FROM found
     WHERE found.is_reported
         AND NOT EXISTS (SELECT FROM unfinished)
+),
+-- Leave out large results instead of failing, because the workflow may need only the statuses.
+ended AS MATERIALIZED (
+    SELECT reported.id, reported.job_name, reported.status, reported.error_message, reported.is_lost,
+        CASE
+            WHEN reported.result_size > %(large_bytes)s::bigint
+                AND sum(reported.result_size + reported.other_size) OVER () > %(room_for_large)s::bigint
+            THEN '{"$unkept": "The wait had no room for its large results. Read this one from the job, with get_job()."}'
+            ELSE reported.result
+        END AS result
+    FROM reported
 ),
 measured AS MATERIALIZED (
     SELECT coalesce(sum(octet_length(concat(ended.id, ended.job_name, ended.status, ended.result, ended.error_message))), 0) AS size

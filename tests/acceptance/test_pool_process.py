@@ -319,7 +319,7 @@ def test_a_result_that_is_too_large_does_not_undo_the_success(processes):
 
     processes.wait_for_status(job.id, "completed")
 
-    assert "MAX_PAYLOAD_BYTES" in not_stored_reason(result_of(processes, job.id))
+    assert "a result may take" in not_stored_reason(result_of(processes, job.id))
     assert "result was not stored" in worker.output()
 
 

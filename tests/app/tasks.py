@@ -81,8 +81,9 @@ def leave() -> None:
 
 @task
 def give(name: str) -> Any:
-    """Return a value that can't be stored as a result."""
-    return {"function": give, "nan": float("nan"), "large": "x" * 100_000}[name]
+    """Return a value that is hard or impossible to store as a result."""
+    values = {"function": give, "nan": float("nan"), "large": "x" * 1_100_000}
+    return (values | {"long with NUL": "x\0" * 100_000})[name]
 
 
 @task

@@ -154,6 +154,10 @@ def test_an_unstorable_return_value_fails_without_a_retry(told, name, error):
     assert told[-1] == ("finished", "FAILED", 1, error)
 
 
+def test_a_return_value_may_be_long_and_contain_nul():
+    assert run(tasks.give, "long with NUL").return_value == "x\0" * 100_000
+
+
 @pytest.mark.slow
 def test_a_failed_atomic_task_is_rolled_back():
     with options(atomic=True, max_attempts=1):

@@ -31,8 +31,9 @@ def save(job, name="a", kind="step", **fields):
 
 
 def read_awaited(kind, awaited_id, max_bytes=1000):
+    step = steps.Step("a", kind, 1, awaited_id)
     return steps.read_awaited(
-        connection, steps.Step("a", kind, 1, awaited_id), max_bytes=max_bytes
+        connection, step, max_bytes=max_bytes, large_bytes=1000, room_for_large=max_bytes
     )
 
 

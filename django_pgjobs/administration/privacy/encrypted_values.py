@@ -9,7 +9,8 @@ columns, with each value replaced by what ``visit`` has returned. It writes noth
   collects the values, and ignore the returned columns.
 
 A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
-returned as an object, such as a dataclass.
+returned as an object, such as a dataclass. A result that is *wrapped*, because it contains NUL, is
+as opaque to SQL as a ciphertext, so erasure reads it like one.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from django.db.models.functions import Cast
 from ...definitions.arguments.codec import NOT_STORED_TAG
 from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...definitions.arguments.guards import unguard_value
+from ...definitions.arguments.payloads import WRAPPED_NOTICE, is_wrapped
 from ...definitions.attempts.encryption import (
     CURSOR,
     DECRYPTION_ERRORS,
@@ -220,8 +222,9 @@ def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
 
     Instead of a job's id, this yields a queryset of the row that has the copy.
     """
+    wrapped = Q(**{f"result__{NOT_STORED_TAG}__startswith": WRAPPED_NOTICE})
     for table in _COPIES:
-        only_encrypted = table._replace(condition=Q(result__has_key="$encrypted"))
+        only_encrypted = table._replace(condition=Q(result__has_key="$encrypted") | wrapped)
         for row in only_encrypted.read():
             yield table.select_row(row), _decrypt_values(table, row)
 
@@ -269,7 +272,7 @@ def _decrypt_values(table: ValueTable, row: Any) -> list[Any] | None:
     values = []
 
     def collect(value: StoredValue) -> Any:
-        if is_ciphertext(value.stored):
+        if is_ciphertext(value.stored) or is_wrapped(value.stored):
             values.append(value.cipher.decrypt(value.job_id, value.stored))
         return value.stored
 

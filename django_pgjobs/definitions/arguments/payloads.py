@@ -13,19 +13,31 @@ PostgreSQL stores jsonb numbers as numeric, which has no ``-0.0`` and does not d
 from ``10000000000000000``. Such floats are tagged too.
 
 A result that cannot be stored is replaced by ``{"$unkept": "<reason>"}``, which decodes to None.
+
+jsonb can't hold NUL. A result that contains one is *wrapped*: its whole JSON text is stored as a
+string, after a notice, in the place of such a reason. So 0.14.4 reads it as not stored.
 """
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from ...parsing import short_repr
 from .attributes import constructor_inputs, has_fields, is_root_model
-from .codec import MAX_DEPTH, NOT_STORED_TAG, checked_text, from_json, split_tag, to_json
+from .codec import (
+    MAX_DEPTH,
+    NOT_STORED_TAG,
+    allows_nul,
+    checked_text,
+    from_json,
+    split_tag,
+    to_json,
+)
 from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict, tuple, set, frozenset)
@@ -35,6 +47,11 @@ _SMALL: Final = frozenset({int, float, bool, type(None)})
 #: A value that is this many bytes above the size limit is rejected without being encoded.
 _HUGE_MARGIN: Final = 256 * 1024
 
+#: The size limit of a result, unless ``MAX_PAYLOAD_BYTES`` is higher.
+MAX_RESULT_BYTES: Final = 1024 * 1024
+
+#: How the string of a wrapped result starts. It is stored, so it can never change.
+WRAPPED_NOTICE: Final = "It contains NUL, so only django-pgjobs 0.15 or later can read it: "
 
 #: What the decoders raise for malformed input.
 _UNDECODABLE: Final = (
@@ -127,8 +144,55 @@ def describe_invalid_arguments(arguments: object) -> str:
 
 
 def encode_result(result: Any, *, max_bytes: int) -> str:
-    """Encode a handler's result as JSON. Raises the same errors as :func:`encode_payload`."""
-    return encode_bounded(result, "result", max_bytes, "that PGJOBS['MAX_PAYLOAD_BYTES'] allows")
+    """Encode a handler's result as JSON. Raises the same errors as :func:`encode_payload`.
+
+    ``max_bytes`` is the limit for arguments, which applies only if it is the higher one. The text
+    must pass through :func:`wrap_if_needed` before it is stored.
+    """
+    limit = max(MAX_RESULT_BYTES, max_bytes)
+    with allowing_nul():
+        return encode_bounded(result, "result", limit, "that a result may take")
+
+
+@contextmanager
+def allowing_nul() -> Iterator[None]:
+    """Let the block encode text with NUL, for a result.
+
+    An argument with NUL is refused, because its caller can still react. A result's work is done.
+    """
+    token = allows_nul.set(True)
+    try:
+        yield
+    finally:
+        allows_nul.reset(token)
+
+
+def wrap_if_needed(text: str) -> str:
+    """Return an encoded result in a form that jsonb accepts."""
+    # After an escaped backslash, "u0000" is ordinary text.
+    if r"\u0000" in text and r"\u0000" in text.replace(r"\\", ""):
+        return encode({NOT_STORED_TAG: WRAPPED_NOTICE + text})
+    return text
+
+
+def is_wrapped(stored: Any) -> bool:
+    """Return whether a result, given as parsed JSON, is wrapped because it contains NUL."""
+    tag, content = split_tag(stored)
+    return (
+        tag == NOT_STORED_TAG and isinstance(content, str) and content.startswith(WRAPPED_NOTICE)
+    )
+
+
+def unwrap_result(stored: Any) -> Any:
+    """Reverse :func:`wrap_if_needed` for parsed JSON, or raise UndecodablePayload."""
+    if not is_wrapped(stored):
+        return stored
+    try:
+        return json.loads(stored[NOT_STORED_TAG].removeprefix(WRAPPED_NOTICE))
+    except _UNDECODABLE as error:
+        raise UndecodablePayload(
+            f"The result cannot be decoded: {_describe_error(error)}."
+        ) from None
 
 
 def encode_bounded(value: Any, name: str, max_bytes: int, source: str) -> str:
@@ -160,7 +224,8 @@ def encode_not_stored(reason: str) -> str:
 def not_stored_reason(stored: Any) -> str | None:
     """Return why a result was not stored, or None if ``stored`` is a real result."""
     tag, content = split_tag(stored)
-    return content if tag == NOT_STORED_TAG and isinstance(content, str) else None
+    is_reason = tag == NOT_STORED_TAG and isinstance(content, str) and not is_wrapped(stored)
+    return content if is_reason else None
 
 
 def encode_value(value: Any, name: str) -> str:

@@ -32,7 +32,7 @@ from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
 from .catalogs import underlying_type
 from .codec import TYPED, EnteredFloat, Typed, has_collection_tag, untagged
-from .payloads import decode_stored, encode_value
+from .payloads import allowing_nul, decode_stored, encode_value
 from .signatures import parameter_annotation, read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
@@ -74,7 +74,9 @@ def format_input_text(value: Any) -> str:
 
 def display(value: Any) -> str:
     """Return text for reading only. Tuples, sets and integer keys appear as in Python."""
-    text = format_input_text(value)
+    # A result may contain NUL, which a browser would hide. Show it as JSON does.
+    with allowing_nul():
+        text = format_input_text(value).replace("\x00", r"\u0000")
     # The type tags of those values, such as {"$tuple": …}, read badly.
     may_have_tags = "$" in text and not isinstance(untagged(value), str)
     return repr(value) if may_have_tags and has_collection_tag(json.loads(text)) else text

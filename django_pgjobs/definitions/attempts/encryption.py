@@ -24,6 +24,7 @@ from ..arguments.encryption import (
     encrypted_names,
     needs_new_key,
 )
+from ..arguments.payloads import unwrap_result
 from ..steps.values import job_may_have_secrets
 
 #: What reading an encrypted value may raise.
@@ -85,7 +86,17 @@ class ValueCipher:
             return str(error)
 
 
-RESULT: Final = ValueCipher("$result")
+class _ResultCipher(ValueCipher):
+    """Also unwraps a result that contains NUL. A ciphertext can hold that as it is."""
+
+    def encrypt(self, job_id: int | None, value: Any) -> Any:
+        return super().encrypt(job_id, unwrap_result(value))
+
+    def decrypt(self, job_id: int | None, stored: Any) -> Any:
+        return unwrap_result(super().decrypt(job_id, stored))
+
+
+RESULT: Final[ValueCipher] = _ResultCipher("$result")
 CURSOR: Final = ValueCipher("$cursor")
 OUTPUT: Final = ValueCipher("$output")
 LOG: Final = ValueCipher("$log")

@@ -41,7 +41,7 @@ from ..arguments.objects import (
     rebuild_enum_members,
     to_storable,
 )
-from ..arguments.payloads import decode_stored, encode, encode_result
+from ..arguments.payloads import allowing_nul, decode_stored, encode, encode_result, wrap_if_needed
 from ..arguments.signatures import parameter_annotation, read_signature
 
 Handler = Callable[..., Any]
@@ -60,6 +60,10 @@ def returned_classes(handler: Handler) -> list[Any]:
 
 def encode_returned(handler: Handler | None, result: Any) -> str:
     """Encode what a handler has returned, or raise InvalidPayload. May run validators."""
+    return wrap_if_needed(_encode_plain_or_typed(handler, result))
+
+
+def _encode_plain_or_typed(handler: Handler | None, result: Any) -> str:
     max_bytes = get_settings().max_payload_bytes
     try:
         return encode_result(result, max_bytes=max_bytes)
@@ -68,12 +72,12 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
             raise
         # The result isn't plain data, so it may be an object that the return annotation names.
         receiver = _as_function_of_result(handler)
-        with _rewording_errors_for_result(), _savepoints():
+        with _rewording_errors_for_result(), _savepoints(), allowing_nul():
             typed = to_storable(receiver, _NAME, result, is_result=True)
         if not isinstance(typed, Typed):
             raise
     # A result near the size limit is better stored without its field names than not at all.
-    with suppress(PayloadTooLarge):
+    with suppress(PayloadTooLarge), allowing_nul():
         return _encode_typed(add_fields_note(receiver, _NAME, result, typed), max_bytes)
     return _encode_typed(typed, max_bytes)
 
@@ -95,7 +99,8 @@ def result_data_for_display(decrypted: Any) -> Any:
     """Return the encoded data of any result, for display."""
     if not is_typed(decrypted):
         return unguard_result(decrypted)
-    return to_json(Typed(decode_typed(decrypted).data), (_NAME,))[TYPED]
+    with allowing_nul():
+        return to_json(Typed(decode_typed(decrypted).data), (_NAME,))[TYPED]
 
 
 def decode_typed(decrypted: Any) -> Typed:
@@ -113,7 +118,7 @@ def rebuild_returned(handler: Handler, typed: Typed) -> Any:
     """Return the object that a handler has returned, or raise InvalidPayload. Runs validators."""
     if not returned_classes(handler):
         return typed.data
-    with _rewording_errors_for_result():
+    with _rewording_errors_for_result(), allowing_nul():
         return rebuild(_as_function_of_result(handler), _NAME, typed, is_result=True)
 
 

@@ -57,6 +57,11 @@ enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
 _calling_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
 
 
+def calling_step() -> str | None:
+    """Return the name of the step that the caller works for, also in an executor's thread."""
+    return enclosing_step.get() or _calling_step.get() or None
+
+
 def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
     """Wrap a call for another thread, so that its output belongs to the caller's step."""
     name = enclosing_step.get() or ""
@@ -133,6 +138,11 @@ class Records:
         """Whether a step has begun and is not recorded yet. Any thread may ask."""
         return bool(self._running)
 
+    @property
+    def size(self) -> int:
+        """The bytes that the stored steps take."""
+        return self._size
+
     def stored_steps(self) -> list[Step]:
         """Return the steps that this attempt has read or written."""
         return list(self._steps.values())
@@ -143,7 +153,7 @@ class Records:
         ``is_foreign_thread`` means that the calling thread lacks the handler's context variables.
         Such a thread may be working for any running step.
         """
-        if name := enclosing_step.get() or _calling_step.get():
+        if name := calling_step():
             self.stopped_steps.add(name)
         elif is_foreign_thread or not self._branches:
             self.stopped_steps.update(list(self._running))

@@ -38,7 +38,7 @@ from ...store.steps import (
 )
 from ..arguments.payloads import encode
 from ..attempts.results import decode_parent
-from .journal import Journal
+from .journal import MAX_BYTES, Journal
 from .values import name_problem
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -48,6 +48,9 @@ Deadline = Duration | date
 
 #: The size limit for the outcomes of a batch.
 MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
+
+#: Waits store large results until all steps take this many bytes. The rest is for later steps.
+_LARGE_RESULTS_UNTIL_BYTES: Final = MAX_BYTES // 2
 
 #: How long a timed-out wait blocks on a sender's open transaction, and when it checks again. The
 #: sender's commit resumes the job earlier.
@@ -241,7 +244,11 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         # Try the cheap check for unfinished jobs first. read_awaited() queries every history
         # partition, and planning that takes longer than the rest of a wait.
         awaited = check_awaited(connections[alias], journal.job_id, step) or read_awaited(
-            connections[alias], step, max_bytes=MAX_OUTCOME_BYTES
+            connections[alias],
+            step,
+            max_bytes=MAX_OUTCOME_BYTES,
+            large_bytes=get_settings().max_payload_bytes,
+            room_for_large=min(MAX_OUTCOME_BYTES, _LARGE_RESULTS_UNTIL_BYTES - journal.size),
         )
         return (alias, awaited) if awaited.is_known else None
 

@@ -504,9 +504,10 @@ def test_a_malformed_payload_is_undecodable(text, problem):
 
 
 def test_a_result_is_measured_in_bytes():
-    assert encode_result("éé", max_bytes=6) == '"éé"'
+    text = "é" * 2**20
+    assert encode_result(text, max_bytes=2**21 + 2) == f'"{text}"'
     with pytest.raises(PayloadTooLarge):
-        encode_result("éé", max_bytes=5)
+        encode_result(text, max_bytes=2**21 + 1)
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from django.db import connection
 from typing_extensions import TypeAliasType, TypedDict
 
 from django_pgjobs import aget_job, aget_jobs, get_job, get_jobs
+from django_pgjobs.definitions.arguments.payloads import MAX_RESULT_BYTES
 from django_pgjobs.exceptions import InvalidPayload, ResultNotStored
 from django_pgjobs.models import CompletedJob
 from tests.definitions.attempts.returned import DATA, LINE, Line, Plan, Size, finished, returning
@@ -331,10 +332,9 @@ def test_a_constructor_that_takes_a_former_field_still_gets_it(returning):
 
 
 @pytest.mark.parametrize(("room", "has_note"), [(0, False), (200, True)])
-def test_the_note_gives_way_to_a_result_at_the_size_limit(returning, settings, room, has_note):
-    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 2048}
+def test_the_note_gives_way_to_a_result_at_the_size_limit(returning, room, has_note):
     export = record("Export", url=str)
-    value = export(url="a" * (2048 - room - len('{"$typed":{"url":""}}')))
+    value = export(url="a" * (MAX_RESULT_BYTES - room - len('{"$typed":{"url":""}}')))
 
     assert finished(returning(export | record("Refusal", code=int), value)).result == value
     assert ("@fields" in str(CompletedJob.objects.get().result)) is has_note
@@ -363,11 +363,10 @@ def built(monkeypatch):
     return objects
 
 
-def test_a_result_that_is_too_large_is_not_rebuilt(returning, settings, built):
-    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 2048}
-    job = finished(returning(list[Counted], [Counted(1)] * 200))
+def test_a_result_that_is_too_large_is_not_rebuilt(returning, built):
+    job = finished(returning(list[Counted], [Counted(10**3000)] * 400))
 
-    with pytest.raises(ResultNotStored, match="MAX_PAYLOAD_BYTES"):
+    with pytest.raises(ResultNotStored, match="a result may take"):
         _ = job.result
     assert len(built) == 1
 

@@ -141,7 +141,7 @@ class Querying(pydantic.BaseModel):
     [
         (Any, LINE),
         (Invoice, LINE),
-        (Line, Line("a" * 70_000, Size.LARGE)),
+        (Line, Line("a" * 1_100_000, Size.LARGE)),
         (Querying, Querying.model_construct()),
     ],
 )

@@ -303,18 +303,13 @@ def test_an_unknown_job_is_requeued_with_a_growing_delay(run):
     [
         (b"x", r"\bbytes\b"),
         ({"a": float("nan")}, r"\['a'\].* nan"),
-        ("\x00", "NUL"),
         ("\ud800", "surrogate"),
-        ("x" * 2000, "2,?002 .* 1,?000"),
+        ("x" * 1_100_000, "1100002 .* 1048576"),
         (object(), r"\bobject\b"),
     ],
-    ids=["bytes", "nan", "NUL", "surrogate", "too long", "object"],
+    ids=["bytes", "nan", "surrogate", "too long", "object"],
 )
-def test_an_unstorable_result_stores_the_reason_and_still_succeeds(
-    run, result, reason, caplog, settings
-):
-    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 1000}
-
+def test_an_unstorable_result_stores_the_reason_and_still_succeeds(run, result, reason, caplog):
     def handler():
         return result
 

@@ -217,7 +217,7 @@ class TestResultNotStored:
     def collect(self, declare):
         @declare
         def collect():
-            return "x" * 100_000
+            return "x" * 1_100_000
 
         return collect
 
@@ -227,7 +227,7 @@ class TestResultNotStored:
 
         assert (job.wait(1), job.status, job.error) == (True, "completed", None)
         for reader in (job, get_job(job.id), only):
-            with pytest.raises(exceptions.ResultNotStored, match="MAX_PAYLOAD_BYTES"):
+            with pytest.raises(exceptions.ResultNotStored, match="a result may take"):
                 _ = reader.result
 
     def test_pages_still_work(self, collect, admin_client):
@@ -250,7 +250,7 @@ class TestResultNotStored:
         for parent in seen:
             assert deepcopy(parent) == parent
             assert "completed" in repr(parent)
-            with pytest.raises(exceptions.ResultNotStored, match="MAX_PAYLOAD_BYTES"):
+            with pytest.raises(exceptions.ResultNotStored, match="a result may take"):
                 _ = parent.result
 
     @pytest.mark.parametrize("value", [None, {"$unkept": "mine"}, {1, 2}])
