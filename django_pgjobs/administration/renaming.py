@@ -22,8 +22,11 @@ from django.db.models import Q
 from django.utils.translation import gettext_noop
 
 from ..conf import get_connection, get_settings
-from ..definitions.arguments.dict_order import meta_with_key_order, read_key_order
-from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
+from ..definitions.arguments.encryption import (
+    arguments_with_safe_text,
+    encrypted_names,
+    upcast_arguments,
+)
 from ..definitions.arguments.files import read_files, referenced_files
 from ..definitions.arguments.payloads import encode, encode_value
 from ..definitions.arguments.protection import names_to_encrypt
@@ -34,6 +37,7 @@ from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
 from ..producer.keys.former_names import job_aliases_json
+from ..producer.meta import meta_for_payload_of
 from ..producer.options import EnqueueOptions
 from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..schema.job_meta import KEY_GATE
@@ -148,10 +152,8 @@ def _build_renamed_row(
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
-    # Keep the job's meta, but update its record of the order of the arguments' dict keys.
-    meta = meta_with_key_order(job.meta, read_key_order(row.meta))
-    encoded_meta = None if meta is None else encode(meta)
-    return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, encoded_meta, row.idempotency_key)
+    meta = meta_for_payload_of(encode(job.meta), row.meta)
+    return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, meta, row.idempotency_key)
 
 
 def _read_arguments(
@@ -162,7 +164,9 @@ def _read_arguments(
         raise _Refused(UNREADABLE)
     try:
         # If the old name is gone, the function was renamed, and the versions are the target's.
-        stored = upcast_arguments(job) if source else stored_arguments(job)
+        stored = (
+            upcast_arguments(job, is_for_handler=True) if source else arguments_with_safe_text(job)
+        )
         secret_names = encrypted_names(read_files(job.payload))
     except AttemptError:
         raise _Refused(UNREADABLE) from None

@@ -20,6 +20,7 @@ from ..conf import get_settings
 from ..definitions.arguments.dict_order import describe_key_order
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
+from ..definitions.arguments.safe_text import mark_arguments, may_have_safe_text
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.attempts.reruns import meta_with_requested_start
 from ..definitions.definition import JobDefinition
@@ -27,7 +28,9 @@ from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..parsing.tenants import SMALLEST_HASH, HashedTenant
 from ..schema.job_columns import DECLARED, carried_fields
+from ..schema.mail_names import EMAIL_JOBS
 from ..shards import on_shard
+from ..states import EVENT_JOBS
 from ..store.enqueue import (
     NewJob,
     find_unfinished,
@@ -40,7 +43,7 @@ from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
 from .keys.next_runs import classify_self_enqueue
 from .keys.unique import make_unique
-from .meta import encode_meta, meta_with_order, repeats_running_job
+from .meta import encode_meta, meta_with_order, meta_with_safe_text, repeats_running_job
 from .options import EnqueueOptions, to_aware_utc
 from .pipeline import report_results, run_pipeline
 from .routing import on_common_shard, split_by_callers_shards, split_by_shard
@@ -130,7 +133,14 @@ def new_job(
     # meta reveals nothing about encrypted arguments.
     if (order := describe_key_order(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
+    if may_have_safe_text(arguments.values()) and _keeps_safe_text(definition):
+        job.meta = meta_with_safe_text(job.meta, mark_arguments(arguments, payload, job.payload))
     return job
+
+
+def _keeps_safe_text(definition: JobDefinition) -> bool:
+    """Return False for a job that only passes its arguments on, in a format of their own."""
+    return not (definition.is_foreign or definition.name in (*EMAIL_JOBS, *EVENT_JOBS))
 
 
 def _override_defaults(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from ..conf import PgJobsSettings, find_function
 from ..definitions.arguments.dict_order import meta_with_key_order
 from ..definitions.arguments.payloads import encode, encode_payload
+from ..definitions.arguments.safe_text import Marks
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.locales import describe_locale
@@ -23,8 +24,10 @@ from ..exceptions import InvalidOption, InvalidPayload
 from ..schema.job_meta import (
     ANCESTORS,
     DATA,
+    KEY_ORDER,
     OVERRULED,
     PARENT_TAGS,
+    SAFE_TEXT,
     SENTRY_TRACE,
     TAGS,
     WORKFLOWS,
@@ -36,6 +39,9 @@ from .options import MAX_TAGS, EnqueueOptions
 #: The most nested workflows to record for a child. Without a bound the list could grow forever,
 #: because each workflow may enqueue its own next run.
 _ANCESTORS_AT_MOST: Final = 20
+
+#: The entries that describe the payload, and so are replaced with it.
+_OF_PAYLOAD: Final = (KEY_ORDER, SAFE_TEXT)
 
 
 def encode_meta(
@@ -100,6 +106,18 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order``, the order of dict items that jsonb would lose."""
     changed = meta_with_key_order(parse_meta(meta), order)
     return None if changed is None else encode(changed)
+
+
+def meta_with_safe_text(meta: str | None, marks: Marks) -> str | None:
+    """Return a job's JSON meta with the marks of the safe text in its arguments, if any."""
+    return encode({**parse_meta(meta), SAFE_TEXT: marks}) if marks else meta
+
+
+def meta_for_payload_of(meta: str | None, source: str | None) -> str | None:
+    """Return the JSON meta of a job that takes the payload of a job whose meta is ``source``."""
+    entries = {key: value for key, value in parse_meta(meta).items() if key not in _OF_PAYLOAD}
+    entries |= {key: value for key, value in parse_meta(source).items() if key in _OF_PAYLOAD}
+    return encode(entries) if entries else None
 
 
 def meta_with_lineage(meta: str | None) -> str | None:

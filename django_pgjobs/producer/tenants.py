@@ -20,12 +20,14 @@ from ..definitions.arguments.encryption import (
 )
 from ..definitions.arguments.files import read_files, referenced_files, write_files
 from ..definitions.arguments.payloads import encode
+from ..definitions.arguments.safe_text import meta_for_new_form
 from ..definitions.attempts.submitted_calls import parent_job
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
+from ..schema.job_meta import parse_meta
 from ..store.enqueue import NewJob
 from .options import current_tenant
 
@@ -77,11 +79,13 @@ def with_members_tenant(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     tenant_key = next((key for key in keys if key), None)
     meta = meta_with_key(callback.meta, tenant_key)
     try:
-        return replace(
-            callback, tenant_id=tenant, meta=meta, payload=_reencrypt_payload(tenant, callback)
-        )
+        payload = _reencrypt_payload(tenant, callback)
     except StorageUnavailable as error:
         raise PayloadNotStored(f"The batch was not enqueued. {error}") from error
+    if meta is not None and payload != callback.payload:
+        before = json.loads(callback.payload)
+        meta = encode(meta_for_new_form(parse_meta(meta), before, json.loads(payload)))
+    return replace(callback, tenant_id=tenant, meta=meta, payload=payload)
 
 
 def _reencrypt_payload(tenant: int, job: NewJob) -> str:

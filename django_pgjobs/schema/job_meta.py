@@ -24,6 +24,8 @@ PARENT_TAGS: Final = "parent_tags"
 TENANT_KEY: Final = "tenant_key"
 #: The order of dict keys in ``payload``.
 KEY_ORDER: Final = "key_order"
+#: Which strings in ``payload`` are safe HTML, as from ``format_html()``.
+SAFE_TEXT: Final = "safe_text"
 #: Its ``uid``, if that can't be derived from its row.
 UID: Final = "uid"
 #: The batch that it joined after its enqueue.
@@ -56,6 +58,10 @@ FORMER_GATES: Final = "former_gates"
 FORMER_KEY: Final = "former_key"
 #: The key that an enqueue took because the job was about to be cancelled. A redrive restores it.
 EXPIRED_KEY: Final = "expired_key"
+#: An enqueue took its key while it waited for a parent that had failed or was being cancelled.
+FORFEITED: Final = "forfeited"
+#: The seconds from its start time to its expiry, if it has a key and ``expires`` was a duration.
+EXPIRES_IN: Final = "expires_in"
 #: The job whose handler enqueued it as its next run.
 PREVIOUS_RUN: Final = "previous_run"
 #: The job with the same key that was being cancelled. The new job runs unless that one completes.

@@ -9,13 +9,14 @@ from typing import Any, Final
 from django.db import transaction
 
 from ...definitions.arguments.encryption import upcast_arguments
-from ...definitions.arguments.payloads import decode_stored, is_erased
+from ...definitions.arguments.payloads import decode_stored, encode_value, is_erased
 from ...definitions.attempts.locales import override_locale
 from ...definitions.registry import registry
 from ...definitions.tenancy.arguments import tenant_after_edit
 from ...exceptions import (
     EncryptionKeyMissing,
     EnqueueError,
+    InvalidPayload,
     OperationError,
     StorageUnavailable,
     UndecodablePayload,
@@ -25,7 +26,7 @@ from ...parsing.tenants import with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, carried_columns
-from ...schema.job_meta import DATA, TAGS, TENANT_KEY
+from ...schema.job_meta import DATA, SAFE_TEXT, TAGS, TENANT_KEY
 from ...schema.mail_names import is_sent_email
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
@@ -72,7 +73,7 @@ def clone(
             "a clone would send nothing. Send the email again from your application."
         )
     try:
-        new_arguments = upcast_arguments(job) if arguments is None else arguments
+        new_arguments = _arguments_of_copy(job, arguments)
         # Pass the original's arguments too, so that the enqueue recognizes the unedited ones. The
         # job's schema has already converted those, and must not convert them again.
         converted = new_arguments if arguments is None else _converted_arguments(job)
@@ -100,6 +101,23 @@ def clone(
     return handle
 
 
+def _arguments_of_copy(
+    job: ActiveJob | CompletedJob, entered: Mapping[str, Any] | None
+) -> Mapping[str, Any]:
+    """Return the copy's arguments. Only an unedited one keeps the original's safe text."""
+    if entered is None:
+        return upcast_arguments(job, is_for_handler=True)
+    if SAFE_TEXT not in (job.meta or {}):
+        return entered
+    arguments = dict(entered)
+    for name, value in _readable_arguments(job).items():
+        # An entered value may be an object, which only its annotation can encode.
+        with suppress(InvalidPayload):
+            if name in entered and encode_value(entered[name], name) == encode_value(value, name):
+                arguments[name] = value
+    return arguments
+
+
 def _tenant_of_copy(job: ActiveJob | CompletedJob, arguments: Mapping[str, Any] | None) -> int:
     """Return the original's tenant, or the one that an edited ``tenant_by`` argument names."""
     tenant = with_stored_key(job.tenant_id, (job.meta or {}).get(TENANT_KEY))
@@ -121,7 +139,7 @@ def _readable_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     # Ignore any error, because operators replace an unreadable job by cloning it with new
     # arguments.
     with suppress(Exception):
-        return upcast_arguments(job)
+        return upcast_arguments(job, is_for_handler=True)
     return {}
 
 

@@ -26,11 +26,13 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...schema.job_meta import SAFE_TEXT
 from ..registry import registry
 from .dict_order import read_key_order, restore_order
 from .files import FILE_MARK, read_files, referenced_files
 from .guards import unguard_payload
 from .payloads import decode_payload, decode_stored, encode
+from .safe_text import restore_safe_text
 
 if TYPE_CHECKING:
     from cryptography.fernet import Fernet
@@ -180,12 +182,25 @@ def stored_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, A
     return arguments
 
 
-def upcast_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, Any]:
+def arguments_with_safe_text(row: PayloadRow) -> dict[str, Any]:
+    """Return ``stored_arguments`` as the handler gets them. A page would not escape these."""
+    marks = (getattr(row, "meta", None) or {}).get(SAFE_TEXT, {})
+    return restore_safe_text(stored_arguments(row), marks, row.payload)
+
+
+def upcast_arguments(
+    row: PayloadRow, *, with_files: bool = True, is_for_handler: bool = False
+) -> dict[str, Any]:
     """Return ``stored_arguments`` in the current payload version, which a copy of the job gets.
+
+    With ``is_for_handler``, start from ``arguments_with_safe_text`` instead.
 
     Also raises UndecodablePayload if the stored version is newer, or if ``upcast`` fails.
     """
-    arguments = stored_arguments(row, with_files=with_files)
+    if is_for_handler:
+        arguments = arguments_with_safe_text(row)
+    else:
+        arguments = stored_arguments(row, with_files=with_files)
     definition = registry.load(row.job_name)
     if definition is None:
         return arguments

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import decimal
+import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
@@ -38,6 +39,7 @@ from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
 from ...definitions.arguments.generated import check_attempt
 from ...definitions.arguments.inputs import from_scheduled_run
+from ...definitions.arguments.safe_text import restore_safe_text
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
     captured_log,
@@ -58,6 +60,7 @@ from ...definitions.registry import Registry
 from ...definitions.schedules.slots import read_scheduled_slot
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ...producer.keys.origins import record_hook_origins
+from ...schema.job_meta import SAFE_TEXT, read_meta_entry
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..frames import warn_of_unsafe_reads
@@ -478,6 +481,8 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
     arguments = read_arguments(
         job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
     )
+    if marks := read_meta_entry(job.meta, SAFE_TEXT):
+        arguments = restore_safe_text(arguments, marks, json.loads(job.payload))
     if definition.upcast is not None:
         arguments = definition.upcasted(arguments, job.payload_version)
     if read_scheduled_slot(job.meta) is not None:

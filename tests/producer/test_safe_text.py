@@ -1,0 +1,182 @@
+"""Text from ``format_html()`` arrives safe, and no other text does."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pytest
+from cryptography.fernet import Fernet
+from django.template import Context, Engine
+from django.utils.html import format_html
+from django.utils.safestring import SafeString, mark_safe
+from django.utils.translation import gettext_lazy
+
+from django_pgjobs import enqueue_batch
+from django_pgjobs.administration.operations.cloning import clone
+from django_pgjobs.definitions.arguments.encryption import stored_arguments, upcast_arguments
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import run_jobs
+from tests.app.jobs import noop
+
+pytestmark = pytest.mark.django_db
+
+SAFE = format_html("<b>{}</b>", "Tea & cake")
+PLAIN = "<b>Tea &amp; cake</b>"
+
+
+@dataclass
+class Notice:
+    text: str
+
+
+@pytest.fixture
+def seen():
+    return []
+
+
+@pytest.fixture
+def notify(declare, seen):
+    @declare
+    def notify(value, other=None):
+        seen.append(value)
+
+    return notify
+
+
+@pytest.fixture
+def _encrypted(settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [Fernet.generate_key().decode()], "ENCRYPT": True}
+
+
+def types_in(value):
+    """Return a value with the type of each string and dict key, which ``==`` ignores."""
+    if isinstance(value, dict):
+        return [(types_in(key), types_in(member)) for key, member in value.items()]
+    if isinstance(value, list | tuple | set):
+        return type(value)(map(types_in, value))
+    return type(value), value
+
+
+def test_a_job_renders_what_a_direct_call_does(notify, seen):
+    page = Engine().from_string("{% for text in texts %}{{ text }}{% endfor %}")
+
+    notify.enqueue([SAFE, PLAIN])
+    run_jobs()
+
+    assert page.render(Context({"texts": seen[0]})) == page.render(
+        Context({"texts": [SAFE, PLAIN]})
+    )
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        SAFE,
+        PLAIN,
+        {"longest": SAFE, "z": PLAIN, "aa": [Decimal(1), PLAIN, (SAFE, {7: SAFE, "7": PLAIN})]},
+        {SAFE, "<i>", mark_safe("no markup")},
+        {"$safe": PLAIN},
+        {"$encrypted": [PLAIN, SAFE]},
+    ],
+    ids=["safe", "plain", "nested", "set", "like a tag", "like a ciphertext"],
+)
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_each_string_arrives_as_it_was(notify, seen, request, value, is_encrypted):
+    if is_encrypted:
+        request.getfixturevalue("_encrypted")
+
+    notify.enqueue(value)
+    run_jobs()
+
+    assert types_in(seen) == types_in([value])
+
+
+def test_an_argument_in_a_file_stays_safe(notify, seen, settings):
+    memory = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
+    settings.STORAGES = {**settings.STORAGES, "jobs": memory}
+    settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs"}
+    value = [PLAIN * 10_000, SAFE]
+
+    notify.enqueue(value)
+    assert list(ActiveJob.objects.get().payload["value"]) == ["$file"]
+    run_jobs()
+
+    assert types_in(seen) == types_in([value])
+
+
+def test_lazy_text_is_safe_only_if_it_was_marked(notify, seen):
+    notify.enqueue([mark_safe(gettext_lazy("<b>")), gettext_lazy("<b>")])  # noqa: S308
+    run_jobs()
+
+    assert list(map(type, seen[0])) == [SafeString, str]
+
+
+def test_the_payload_and_the_key_are_those_of_plain_text(declare):
+    job = declare(unique_by="text")(show)
+
+    safe, plain = job.prepare(SAFE).row, job.prepare(PLAIN).row
+
+    assert (safe.payload, safe.idempotency_key) == (plain.payload, plain.idempotency_key)
+    assert plain.meta is None
+
+
+def show(text):
+    """Stand in for a handler."""
+
+
+def test_what_pages_and_filters_read_is_plain(notify):
+    notify.enqueue(SAFE)
+
+    row = ActiveJob.objects.get(payload__value=PLAIN)
+
+    assert type(stored_arguments(row)["value"]) is type(upcast_arguments(row)["value"]) is str
+
+
+def test_dict_keys_and_the_fields_of_objects_arrive_plain(declare, seen):
+    @declare
+    def post(notice: Notice, counts: dict[str, int], footer: str):
+        seen.extend([notice.text, *counts, footer])
+
+    post.enqueue(Notice(SAFE), {SAFE: 1}, SAFE)
+    run_jobs()
+
+    assert list(map(type, seen)) == [str, str, SafeString]
+
+
+@pytest.mark.parametrize("edited", ["<script>", [], {"a": "<script>"}], ids=str)
+def test_text_that_sql_or_an_old_release_puts_in_its_place_is_plain(notify, seen, edited):
+    notify.enqueue(SAFE)
+
+    ActiveJob.objects.update(payload={"value": edited})
+    run_jobs()
+
+    assert types_in(seen) == types_in([edited])
+
+
+@pytest.mark.usefixtures("_encrypted")
+def test_meta_is_no_means_to_guess_an_encrypted_argument(notify):
+    assert notify.prepare(SAFE).row.meta != notify.prepare(SAFE).row.meta
+
+
+@pytest.mark.usefixtures("_encrypted")
+def test_a_callback_that_is_encrypted_again_for_its_tenant_stays_safe(notify, seen):
+    enqueue_batch([noop.using(tenant=7).prepare()], always=notify.prepare(SAFE))
+    run_jobs()
+
+    assert types_in(seen) == types_in([SAFE])
+
+
+@pytest.mark.parametrize(
+    ("entered", "kind"),
+    [(None, SafeString), ({"value": PLAIN, "other": 1}, SafeString), ({"value": "<i>"}, str)],
+    ids=["unchanged", "another argument edited", "edited"],
+)
+def test_a_clone_keeps_the_safe_text_that_was_not_edited(notify, seen, entered, kind):
+    original = notify.enqueue(SAFE)
+    run_jobs()
+
+    clone(None, original.id, entered)
+    run_jobs()
+
+    assert list(map(type, seen)) == [SafeString, kind]
