@@ -54,7 +54,25 @@ def clean_arguments(payload: str, definition: JobDefinition | None) -> str | Non
         return None
     parameters = definition.task_parameters if definition else ()
     redacted = definition.redact if definition else ()
-    if not _may_have_secret(payload, parameters, redacted) or get_settings().secrets == "allow":
+    # This runs for every success, so rule out most jobs without parsing their payload.
+    for name in (*parameters, *redacted):
+        if _is_secret(name, redacted):
+            return _clean_payload(payload, parameters, redacted)
+    for key in _END_OF_KEY.finditer(payload):
+        if _NAME.search(payload, key.start() - _LONGEST_NAME, key.start()):
+            return _clean_payload(payload, parameters, redacted)
+    return None
+
+
+def clean_arguments_of(job_name: str, payload: str) -> str | None:
+    """Like ``clean_arguments``, for a job that completes outside its own attempt."""
+    return clean_arguments(payload, registry.peek(job_name))
+
+
+def _clean_payload(
+    payload: str, parameters: Sequence[str], redacted: Collection[str]
+) -> str | None:
+    if get_settings().secrets == "allow":
         return None
     try:
         stored = json.loads(payload)
@@ -66,24 +84,6 @@ def clean_arguments(payload: str, definition: JobDefinition | None) -> str | Non
     except (AttributeError, RecursionError, ValueError):
         # SQL can store any JSON as a payload.
         return None
-
-
-def clean_arguments_of(job_name: str, payload: str) -> str | None:
-    """Like ``clean_arguments``, for a job that completes outside its own attempt."""
-    return clean_arguments(payload, registry.peek(job_name))
-
-
-def _may_have_secret(payload: str, parameters: Sequence[str], redacted: Collection[str]) -> bool:
-    """Rule out most jobs without parsing their payload, because this runs for every success."""
-    for name in (*parameters, *redacted):
-        if _is_secret(name, redacted):
-            return True
-    position = 0
-    while match := _END_OF_KEY.search(payload, position):
-        if _NAME.search(payload, match.start() - _LONGEST_NAME, match.start()):
-            return True
-        position = match.end()
-    return False
 
 
 def _is_secret(name: str, redacted: Collection[str]) -> bool:

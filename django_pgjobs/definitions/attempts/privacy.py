@@ -12,9 +12,14 @@ from ..steps.values import job_may_have_secrets
 from .context import JobContext
 
 
+def has_redacted_arguments(job_name: str) -> bool:
+    """Return whether a job gets an argument that ``redact`` lists, such as a mail's content."""
+    return job_name in _jobs_with_redacted(registry.version)
+
+
 def is_private_job(job_name: str) -> bool:
-    """Return whether a job's code encrypts or redacts arguments. Queued mail is redacted."""
-    return job_name in _jobs_with_redacted(registry.version) or job_may_have_secrets(job_name)
+    """Return whether a job's code encrypts or redacts arguments."""
+    return has_redacted_arguments(job_name) or job_may_have_secrets(job_name)
 
 
 def is_private_attempt(context: JobContext) -> bool:

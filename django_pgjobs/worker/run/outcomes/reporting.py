@@ -22,8 +22,10 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
+from ....conf import get_settings
+from ....definitions.arguments.encryption import has_encrypted
 from ....definitions.attempts.context import StopReason, tell_to_stop
-from ....definitions.attempts.privacy import is_private_attempt
+from ....definitions.attempts.privacy import has_redacted_arguments
 from ....definitions.definition import JobDefinition
 from ....outcomes import Retry
 from ....sentry import find_reporter
@@ -49,10 +51,11 @@ def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContext
 
 @contextmanager
 def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
+    encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
+    # The payload may be encrypted although this code doesn't ask for that.
+    is_encrypted = any(has_encrypted(member.job.payload) for member in attempt.chunk_members)
+    is_private = bool(encrypts) or is_encrypted or has_redacted_arguments(definition.name)
     contexts = [member.context for member in attempt.chunk_members]
-    # The worker may have a registry of its own, so ask the definition too.
-    is_declared = bool(definition.encrypt or definition.redact)
-    is_private = is_declared or any(map(is_private_attempt, contexts))
     stack = ExitStack()
     with errors_logged(_SENTRY_FAILED):
         if reporter := find_reporter():
