@@ -616,7 +616,7 @@ def return_much(context: JobContext) -> str:
     """Return a result that is too large to store."""
     note(context, "start")
     note(context, "end")
-    return "x" * 1_000_000
+    return "x" * 1_100_000
 
 
 @job(queue="apart", pool="processes", max_attempts=1)

@@ -81,6 +81,27 @@ def test_the_previous_release_reads_todays_results(site, previous):
     site.run(IMPORTS + READ, code=previous)
 
 
+READ_AWKWARD = """
+from django_pgjobs.exceptions import ResultNotStored
+assert get_job(1).result == "x" * 900_000
+try:
+    get_job(2).result
+except ResultNotStored as error:
+    assert "NUL" in str(error)
+else:
+    raise AssertionError("The result was read.")
+"""
+
+
+def test_the_previous_release_reads_a_large_result_and_one_with_nul_as_not_stored(site, previous):
+    site.settings += WITH_DEFAULTS
+    site.manage("migrate")
+    write = "VALUES[:] = 'x' * 900_000, chr(0); make.enqueue(0); make.enqueue(1); run_jobs()"
+    site.run(IMPORTS + write)
+
+    site.run(IMPORTS + READ_AWKWARD, code=previous)
+
+
 def test_results_that_were_hidden_from_0_3_are_read(site, code_of, previous):
     """The previous release encloses such results in a database that was upgraded from 0.3."""
     site.manage("migrate", code=code_of(next(one for one in RELEASES if one.format == 5)))
