@@ -33,6 +33,7 @@ from ...observability.jobs.repairs import describe_retry, find_repeated_failure
 from ...observability.jobs.restarts import warn_of_restart
 from ...observability.jobs.steps import find_wait, steps_of
 from ...producer.handles.enqueued import get_job
+from ...schema.mail_names import is_sent_email
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
@@ -255,8 +256,8 @@ class _CloneAction(JobAction):
     """Builds its form from the job's arguments."""
 
     def exists_for(self, job: BaseJob) -> bool:
-        # A Celery task, which has a task id, can't be cloned.
-        return not find_task_id(job.meta)
+        # A Celery task, which has a task id, can't be cloned. Nor can an email without content.
+        return not (find_task_id(job.meta) or is_sent_email(job.job_name, job.payload))
 
     def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
         return CloneForm(job, data)
