@@ -36,6 +36,7 @@ from .attributes import SENDGRID_ATTRIBUTES
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
 from .options import choose_options, may_need_priority
+from .repeats import NewMail
 from .serialization import StoredMessage, check_size, serialize
 
 logger = logging.getLogger("django_pgjobs")
@@ -48,6 +49,9 @@ _T = TypeVar("_T")
 
 class EmailBackend(BaseEmailBackend):
     """Enqueues a job for each message, in the current transaction.
+
+    When a job is retried within six hours of an error, a message that its failed attempts have
+    committed counts as sent, and isn't enqueued again.
 
     Args:
         fail_silently: log a failure to enqueue, instead of raising it.
@@ -107,7 +111,9 @@ class EmailBackend(BaseEmailBackend):
                 self._prepare(message, backend, len(messages), outranks_bulk=outranks_bulk)
                 for message in messages
             ]
-            self._query(lambda: self._insert(jobs))
+            new_mail = NewMail(messages, jobs, self._using)
+            if new_mail.jobs:
+                self._query(lambda: self._insert(new_mail))
         except (DatabaseError, EnqueueError):
             if not self.fail_silently:
                 raise
@@ -115,13 +121,14 @@ class EmailBackend(BaseEmailBackend):
             return 0
         return len(jobs)
 
-    def _insert(self, jobs: list[PreparedJob]) -> None:
+    def _insert(self, new_mail: NewMail) -> None:
         if self.fail_silently and get_settings().shards:
             # enqueue_many() may refuse mail for another shard than that of the open transaction,
             # and with fail_silently the caller wouldn't notice.
-            enqueue_on_callers_shards([job.row for job in jobs])
+            enqueue_on_callers_shards([job.row for job in new_mail.jobs])
         else:
-            enqueue_many(jobs)
+            enqueue_many(new_mail.jobs)
+        new_mail.remember_on_commit()
 
     def _query(self, function: Callable[[], _T]) -> _T:
         """Call a function that uses the database, also from an event loop."""

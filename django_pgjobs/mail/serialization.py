@@ -299,10 +299,21 @@ def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) 
         "attributes": attributes,
         "recipients": _encode(message.recipients(), mime),
         "dropped": dropped,
-        "is_custom": getattr(message.message, "__func__", None) is not EmailMessage.message,
+        "is_custom": has_custom_rendering(message),
     }
     data = json.dumps(stored).encode() + b"\n" + mime
     return b64encode(zlib.compress(data, level=1)).decode()
+
+
+def has_custom_rendering(message: EmailMessage) -> bool:
+    """Return whether a message is custom: it has its own ``message()``."""
+    return getattr(message.message, "__func__", None) is not EmailMessage.message
+
+
+def describe_attributes(message: EmailMessage) -> list[Any]:
+    """Return what is queued of a message, without the rendering, which differs each time."""
+    attributes, _dropped = _encode_attributes(message, b"", ())
+    return [attributes, _encode(message.recipients(), b"")]
 
 
 def _encode_attributes(

@@ -17,6 +17,7 @@
 -- has_started     boolean[]   whether the handler was called; null to go by the record of its start
 -- outages         text[]      the job's new counts of free retries, as JSON; null keeps them until a snooze
 -- splits          text[]      its part of a failed chunk, as JSON; null keeps it until a snooze
+-- queued_mail     text[]      the mail that its next attempt must not queue again, as JSON; null for none
 -- payloads        text[]      the new payload of a job that runs again; null keeps it
 -- max_attempts    integer[]   its new max_attempts; null keeps it
 -- suspended       bigint[]    the fencing tokens of the snoozed attempts that are suspensions: see is_prepaid
@@ -74,6 +75,7 @@ WITH given AS MATERIALIZED (
         unnest(%(max_attempts)s::integer[]) AS max_attempts,
         unnest(%(has_started)s::boolean[]) AS has_started,
         unnest(%(splits)s::text[]) AS split,
+        unnest(%(queued_mail)s::text[]) AS queued_mail,
         unnest(%(outages)s::text[]) AS outages
     ORDER BY id
 ),
@@ -98,6 +100,7 @@ owned AS MATERIALIZED (
         job.retry_due_at,
         given.outages,
         given.split,
+        given.queued_mail,
         -- Round up the due time of the rest of a split chunk to a full second, so that its jobs become due together.
         -- Otherwise each retry would break it into more handler calls.
         CASE WHEN given.split::jsonb #> '{samples,0}' IS NULL THEN interval '1 microsecond' ELSE interval '1 s' END AS grain,
@@ -213,8 +216,9 @@ waiting AS (
             WHEN owned.outages IS NULL AND owned.outcome = 'released' THEN jobs_active.meta
             WHEN owned.outages IS NULL THEN jobs_active.meta - 'prepaid'
             ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
-        END, '{}') - 'default_backoff' - 'backoff_left' || jsonb_strip_nulls(jsonb_build_object(
+        END, '{}') - 'default_backoff' - 'backoff_left' - 'queued_mail' || jsonb_strip_nulls(jsonb_build_object(
             'split', owned.split::jsonb,
+            'queued_mail', owned.queued_mail::jsonb,
             'default_backoff', CASE WHEN owned.has_default_backoff AND owned.status = 'failed' THEN owned.claims END
         ))),
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),

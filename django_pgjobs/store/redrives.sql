@@ -73,7 +73,7 @@ returned AS (
         @redriven_key(found),
         @keeping_time(
             found,
-            @overruling(found, found.meta - 'former_key' - 'expired_key' - 'expiring_claim' - 'celery_retry' - 'outages' - 'split' - 'own_error' - 'prepaid' #- '{reruns,count}')
+            @overruling(found, found.meta - 'former_key' - 'expired_key' - 'forfeited' - 'expiring_claim' - 'celery_retry' - 'outages' - 'split' - 'queued_mail' - 'own_error' - 'prepaid' #- '{reruns,count}')
         ),
         found.generation + 1,
         CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END

@@ -76,7 +76,7 @@ def mail_to_store(context: JobContext) -> str | None:
 
 def _read_earlier_digests(context: JobContext) -> list[str]:
     """Return the digests that the previous claim has stored, unless that was too long ago."""
-    entry = read_meta_entry(context._meta, QUEUED_MAIL)  # noqa: SLF001
+    entry = read_meta_entry(context._meta, QUEUED_MAIL)
     if entry is None or entry["claim"] != context.claims - 1:
         return []
     is_recent = time.time() - entry["at"] < LONGEST_PAUSE.total_seconds()

@@ -29,6 +29,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ...definitions.attempts.context import open_output, start_timeouts
 from ...definitions.attempts.output import Section
+from ...definitions.attempts.queued_mail import forget_mail
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
 from ...states import FAILURES
@@ -287,6 +288,8 @@ class ProcessRunner:
             if attempt.acknowledges_early:
                 # The handler records its own start, as a Celery task may, and never runs again.
                 attempt.context.max_attempts = 1
+        # Only the child knows which mail a retry may leave out, and tells that in its outcome.
+        forget_mail(attempt.context)
         is_first = not process.jobs_run
         try:
             done = process.run(attempt.job, lambda message: self._handle_message(attempt, message))
