@@ -36,6 +36,7 @@ from ..store.replacement import wait_for_duplicates
 from .enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
 from .gates.links import link_jobs
 from .handles.enqueued import EnqueuedJob
+from .keys.doomed_holders import free_doomed_holder_key
 from .keys.former_names import find_holders_of_renamed, former_key_hashes
 from .keys.key_order import ContendedKeyError
 from .keys.next_runs import is_key_held_by_running_job
@@ -90,6 +91,8 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
         remaining = _retry_if_cancelled_with_workflow(connection, keyed, may_wait=is_one_left)
         if not remaining:
             remaining = free_unneeded_successor_key(connection, without_policy, may_wait=is_single)
+        if not remaining:
+            remaining = free_doomed_holder_key(connection, without_policy, may_wait=is_single)
 
     # 3. If the holder is being cancelled, insert the job as its successor. This succeeds only for
     # a single request, and includes step 5.

@@ -40,7 +40,7 @@ class KeyHolder:
         taken_at: when that job was enqueued. None unless it has finished.
         is_child: it is unfinished and a workflow has enqueued it, so it may be cancelled with that
             workflow.
-        may_be_outgoing: it is being cancelled, or is to run in place of a job that is. It may then
+        may_be_outgoing: it is being cancelled, or is waiting for other jobs. It may then
             never do the work of a new enqueue.
     """
 

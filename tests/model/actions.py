@@ -51,6 +51,7 @@ class OperatedQueue(UpdatedQueue):
         job.is_released = job.has_run
         job.has_run = job.has_turn = job.is_asked_to_stop = job.has_erased_successor = False
         job.is_retry = job.is_next_run = job.has_yielded_key = job.has_lost_key = False
+        job.has_forfeited = False
         job.is_redriven = True
         return "redriven"
 

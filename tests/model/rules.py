@@ -163,6 +163,9 @@ class Queue:
         if self.predecessor_status(holder) == "completed":
             holder.has_lost_key = True
             return self.write_unless_held(new)
+        if not new.shares_key and self.will_be_cancelled(holder, despite=new.after):
+            holder.has_lost_key = holder.has_forfeited = True
+            return self.write_unless_held(new)
         barred = {new.caller, *new.parents, *self.outsiders(new.parents)}
         if holder.is_stopping and not (new.after_failed or holder.name in barred):
             return self.restart(new, holder, holders)
@@ -294,7 +297,21 @@ class Queue:
         if job.after_failed and not any(one.has_failed for one in self.expand(job.after_failed)):
             old = self.jobs[job.predecessor] if job.predecessor in job.after_failed else None
             return "done" if old and old.status == "completed" else "unneeded"
-        return "run"
+        return "unneeded" if job.has_forfeited else "run"
+
+    def will_be_cancelled(self, job, despite=()):
+        """Return whether a job waits for a success that it can't get, as things stand."""
+        if job.status != "waiting" or job.is_released:
+            return False
+        names = {*job.after, *self.outsiders(job.after)} - {*despite}
+        return any(
+            parent.has_failed
+            or (parent.is_stopping and not (self.successor(parent) or parent.has_erased_successor))
+            or (parent.is_unfinished and parent.has_forfeited)
+            or self.will_be_cancelled(parent)
+            for parent in self.jobs.values()
+            if parent.name in names or parent.batch in names
+        )
 
     def awaits_hook(self, job):
         """A successor starts only when the hook of its predecessor has ended."""

@@ -147,8 +147,10 @@ class Job(Request):
     is_spare: bool = False
     #: Whether a job that was enqueued during its cancellation has taken its key.
     has_yielded_key: bool = False
-    #: Whether an enqueue has taken its key because its predecessor had completed.
+    #: Whether an enqueue has taken its key because its predecessor had completed, or as below.
     has_lost_key: bool = False
+    #: Whether an enqueue has taken its key because its parents were going to cancel it.
+    has_forfeited: bool = False
     #: The successor that took over its dependents.
     superseded_by: int | None = None
     #: The outsiders that had succeeded and were gone when it inherited their batch as a parent.

@@ -51,10 +51,10 @@ def free_unneeded_successor_key(
     """
     for request, state in _read_holder_states(connection, requests).items():
         if state is HolderState.UNNEEDED:
-            _lock_holder(connection, request.handle.id, may_wait=may_wait)
+            lock_holder(connection, request.handle.id, may_wait=may_wait)
             give_up_keys(connection, [request.handle.id])
             clear_results([request])
-            # This is the only request, or _lock_holder() would have raised.
+            # This is the only request, or lock_holder() would have raised.
             return [request]
     return []
 
@@ -72,8 +72,8 @@ def prepare_successor(
         holder_id = request.handle.id
         is_being_cancelled = state in {HolderState.BEING_CANCELLED, HolderState.SUPERSEDED}
         if is_being_cancelled and _may_become_successor(connection, job, holder_id):
-            _lock_holder(connection, holder_id, may_wait=may_wait)
-            # From here on, this is the only request, or _lock_holder() would have raised.
+            lock_holder(connection, holder_id, may_wait=may_wait)
+            # From here on, this is the only request, or lock_holder() would have raised.
             # Take the key out of the unique index. Unlike after give_up_keys(), an enqueue can
             # still find the holder by it, in case the successor is cancelled first.
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
@@ -125,7 +125,7 @@ def _may_become_successor(connection: Executor, job: NewJob, holder_id: JobId) -
     return holder_id not in parent_ids and not counts_toward_parent_batch
 
 
-def _lock_holder(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
+def lock_holder(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
     """Lock a holder. Raise ContendedKeyError if this call may not wait, or the job has ended."""
     if not (may_wait and wait_for_duplicates(connection, [holder_id])):
         raise ContendedKeyError

@@ -2,13 +2,14 @@
 
 The first enqueue *takes* the unique key for its period, with a row in ``job_keys``, and inserts
 its job. That job is the key's *holder*, which later enqueues get instead of a new job. A holder
-stops counting before the period is over in three cases:
+stops counting before the period is over in four cases:
 
 - It has ended up dead or cancelled.
 - It is a *child*, which is a job that a workflow has enqueued, and is about to be cancelled with
   that workflow.
 - It is an *unneeded successor*: it was to run in place of a job that was being cancelled, but that
   job has completed after all (restarts.py).
+- It is *doomed*: it will be cancelled because of its parents (doomed_holders.py).
 
 unique.py calls ``enqueue_throttled`` with *requests*. Each is one job of an enqueue, and is
 *resolved* once it has the job to return. A *reservation* is a request that takes its key but
@@ -32,6 +33,7 @@ from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_r
 from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob
 from ..inserting import insert_or_find, insert_successor, protect_returned_jobs
+from .doomed_holders import free_doomed_holder_key
 from .former_names import find_holders_of_renamed
 from .key_order import ContendedKeyError, in_key_order
 from .restarts import free_unneeded_successor_key
@@ -68,10 +70,10 @@ def _try_enqueue(
     """
     may_wait = len(requests) == 1
 
-    # 1. Take the free keys, and resolve the other requests with their holders. If a holder is an
-    # unneeded successor, free its key and look again.
+    # 1. Take the free keys, and resolve the other requests with their holders. If a holder will
+    # never run, free its key and look again.
     with_child_holders = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
-    while free_unneeded_successor_key(connection, requests, may_wait=may_wait):
+    while _free_unused_key(connection, requests, may_wait=may_wait):
         with_child_holders = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
 
     # 2. Deal with the holders that may be about to be cancelled. A reservation forgets such a
@@ -96,6 +98,15 @@ def _try_enqueue(
         insert_or_find(connection, to_insert)
         # The keys were taken before the jobs had ids, so write the ids now.
         keep_keys(connection, job_rows(to_insert), [request.handle.id for request in to_insert])
+
+
+def _free_unused_key(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
+) -> bool:
+    """Free the key of a holder that will never run. Return whether there was one."""
+    if free_unneeded_successor_key(connection, requests, may_wait=may_wait):
+        return True
+    return bool(free_doomed_holder_key(connection, requests, may_wait=may_wait))
 
 
 def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:

@@ -145,7 +145,7 @@ def test_an_explicit_redrive_still_works(charge, ship, done, admin_client, in_ad
 
 
 def test_a_keyed_dependent_runs_once_if_its_cancelled_parent_is_then_replaced(charge, ship, done):
-    """So an enqueue must not take the key of a job whose parent is being cancelled."""
+    """The replace saves the old dependent from its parent, but it has given up its key."""
     old = charge.enqueue()
     ship.using(after=old, idempotency_key="order").enqueue()
     with running():

@@ -55,6 +55,15 @@ END
 -- has_blocked_jobs(gate): whether any job is blocked at a gate.
 ((SELECT held.id FROM jobs_active AS held WHERE held.held_by = @gate ORDER BY held.tenant_id LIMIT 1) IS NOT NULL)
 
+-- needed_parents(id): an array of the jobs and batches that must succeed for a job to run; empty once it is unblocked.
+ARRAY(
+    SELECT need.parent_id
+    FROM job_dependencies AS need
+    WHERE need.job_id = @id
+        AND need.wants = 'success'
+        AND (SELECT @is_parent_gate(waiter.held_by) FROM jobs_active AS waiter WHERE waiter.id = @id)
+)
+
 -- batch_outcome(id): one row with the `outcome` of a finished batch, and the `job_id` that decides it, if known.
 -- A batch has failed if any member has failed, even one that has left the history.
 SELECT CASE

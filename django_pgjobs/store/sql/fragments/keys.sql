@@ -109,8 +109,12 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
     WHERE (SELECT @is_standing_by(one) FROM jobs_active AS one WHERE one.id = twin.id)
 )
 
--- may_be_outgoing(id): whether an enqueue that has found this job has to ask read_outgoing about it.
-((SELECT found.cancel_requested OR @is_standing_by(found) FROM jobs_active AS found WHERE found.id = @id) IS TRUE)
+-- may_be_outgoing(id): whether an enqueue that has found this job has to ask read_outgoing and find_doomed about it.
+((SELECT found.cancel_requested OR @is_parent_gate(found.held_by) FROM jobs_active AS found WHERE found.id = @id) IS TRUE)
+
+-- has_forfeited(job): whether a job must not run, because an enqueue took its key while it was doomed: see find_doomed.
+-- A redrive returns the key, which voids the mark.
+((@job.meta ?& ARRAY['forfeited', 'expired_key']) IS TRUE)
 
 -- former_holder(key, gate): the `id` and `meta` of the job that has yielded a key in the unique index, while it is running.
 (

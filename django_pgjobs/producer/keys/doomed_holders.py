@@ -1,0 +1,66 @@
+"""An enqueue takes the key of a job that will be cancelled because of its parents.
+
+Say that a shipment with a key waits for a charge, and the customer cancels the charge and orders
+again. The old shipment is *doomed*, but it is cancelled only when all its parents have finished.
+If it were returned as the duplicate of the new shipment, the order would never ship.
+
+A job is doomed if it needs the success of a job that has failed or is being cancelled, directly or
+through other jobs and batches. A parent that the new job needs too doesn't count, because the new
+job would be no better off.
+
+A redrive or a replace of the parent can still save a doomed job. So it keeps its key until an
+enqueue asks for it, and then it *forfeits* its run too. Otherwise both jobs could run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...store.doomed_holders import find_doomed, mark_forfeited
+from ...store.keys import give_up_keys
+from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows
+from .key_order import ContendedKeyError
+from .restarts import lock_holder
+
+
+def free_doomed_holder_key(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
+) -> list[EnqueueRequest]:
+    """If a request's holder is doomed, free its key.
+
+    Returns that request, which has to be written again, or an empty list.
+
+    Raises:
+        ContendedKeyError: the call has to be split, or the holder has changed meanwhile.
+    """
+    doomed = _with_doomed_holders(connection, requests)
+    if not doomed:
+        return []
+    holder_id = doomed[0].handle.id
+    # This raises unless there is only one request.
+    lock_holder(connection, holder_id, may_wait=may_wait)
+    # Until it was locked, its parent could be redriven and let it start.
+    if not _with_doomed_holders(connection, doomed):
+        raise ContendedKeyError
+    give_up_keys(connection, [holder_id])
+    mark_forfeited(connection, holder_id)
+    clear_results(doomed)
+    return doomed
+
+
+def _with_doomed_holders(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> list[EnqueueRequest]:
+    # A job with a shared key is a duplicate only of one that has the same parents.
+    uncertain = [
+        request
+        for request in requests
+        if request.needs_cancellation_check and not request.job.shared_key
+    ]
+    if not uncertain:
+        return []
+    holder_ids = [request.handle.id for request in uncertain]
+    positions = find_doomed(connection, job_rows(uncertain), holder_ids)
+    return [at_position(uncertain, position) for position in positions]

@@ -1,0 +1,65 @@
+-- keys/find_doomed: find the holders of keys that will be cancelled because of a parent that the new job doesn't need.
+--
+-- ids               bigint[]  the holder of each new job's key
+-- shared_positions  bigint[]  with the next: each new job's position in `ids` (from 1), and a parent that it needs
+-- shared_ids        bigint[]
+--
+-- A job that is being cancelled counts as failed, because its dependents are cancelled even if it completes. Those of
+-- a superseded job aren't: they wait for its successor. As in verdicts, a job that cannot be found has failed.
+--
+-- Returns `position` of each.
+-- Index   job_dependencies_pkey, jobs_active_pkey, jobs_active_batch, jobs_completed_pkey
+WITH RECURSIVE needed (position, id) AS (
+    SELECT holder.position, parent.id
+    FROM unnest((SELECT %(ids)s::bigint[])) WITH ORDINALITY AS holder (id, position)
+    CROSS JOIN LATERAL @few(@needed_parents(holder.id)) AS parent (id)
+    WHERE (holder.position, parent.id) NOT IN (
+        SELECT shared.position, shared.id
+        FROM unnest(%(shared_positions)s::bigint[], %(shared_ids)s::bigint[]) AS shared (position, id)
+    )
+    UNION
+    SELECT needed.position, parent.id
+    FROM needed
+    CROSS JOIN LATERAL @few(
+        @needed_parents(needed.id) || ARRAY(
+            SELECT member.id
+            FROM jobs_active AS member
+            WHERE member.batch_id = needed.id
+                AND (member.cancel_requested OR @is_parent_gate(member.held_by))
+        )
+    ) AS parent (id)
+)
+SELECT DISTINCT needed.position
+FROM needed
+WHERE coalesce(
+    (
+        SELECT CASE WHEN jobs_active.cancel_requested THEN NOT @is_superseded(own) ELSE @has_forfeited(jobs_active) END
+        FROM jobs_active
+        CROSS JOIN LATERAL @readable_key_columns() AS own
+        WHERE jobs_active.id = needed.id
+    ),
+    (
+        SELECT @has_failed(saved)
+        FROM job_dependencies AS saved
+        WHERE saved.parent_id = needed.id AND saved.wants = 'success' AND saved.status IS NOT NULL
+        LIMIT 1
+    ),
+    CASE
+        WHEN @is_batch(needed.id) THEN (SELECT batch.outcome = 'failure' FROM (@batch_outcome(needed.id)) AS batch)
+        ELSE (SELECT @has_failed(ended) FROM @finished_jobs(ARRAY[needed.id]) AS ended LIMIT 1)
+    END,
+    true
+)
+
+
+-- keys/mark_forfeited: keep a job whose key an enqueue has taken from running, even if its parents succeed after all.
+--
+-- id  bigint  locked by the caller
+--
+-- resolve_dependents reads the mark, because a producer may not end jobs.
+--
+-- Returns nothing.
+-- Index   jobs_active_pkey
+UPDATE jobs_active
+SET meta = coalesce(jobs_active.meta, '{}') || jsonb_build_object('forfeited', true)
+WHERE jobs_active.id = %(id)s::bigint
