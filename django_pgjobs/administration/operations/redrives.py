@@ -47,6 +47,7 @@ from .batches import resume_batches
 from .reasons import check_reason
 from .results import Result
 from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, validate_job_ids
+from .withdrawn_hooks import cancel_waiting_hooks
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
@@ -95,7 +96,8 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     Dependent jobs that never ran because of them are restored too, with their start time and
     expiry, and wait for them again. So do the jobs that their failure has unblocked, unless those
     are under way. A job that never started keeps a start time that is still in the future.
-    Redriving a member of a cancelled batch lets that batch run jobs again.
+    Redriving a member of a cancelled batch lets that batch run jobs again. An ``on_failure`` hook
+    that hasn't started is cancelled.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
@@ -122,6 +124,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         dependents = _redrive_dependents([job.id for job in redriven])
         all_restored = redriven + dependents.restored
         restored_ids = [job.id for job in all_restored]
+        gates += cancel_waiting_hooks(restored_ids)
         _move_to_end_of_groups(restored_ids)
         gates += _block_until_parents_finish(restored_ids)
 

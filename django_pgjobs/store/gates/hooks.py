@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ..execute import Executor, JobId, execute, run
+from ..execute import Executor, JobId, execute, fetch_values, run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,3 +53,8 @@ def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Jo
     """Map the id of each ``on_failure`` job of these jobs to the id of the job that failed."""
     rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})
     return {row[0]: row[1] for row in rows}
+
+
+def withdraw_hooks(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock the hooks of redriven jobs that haven't started, for the caller to cancel."""
+    return fetch_values(connection, "administer/withdraw_hooks", {"ids": list(ids)})

@@ -92,3 +92,38 @@ FROM job_dependencies
 WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
     AND job_dependencies.wants = 'failure'
     AND job_dependencies.status IS NOT NULL
+
+
+-- administer/withdraw_hooks: lock the on_failure jobs of redriven jobs that have not started, and take back their cause.
+--
+-- ids  bigint[]  jobs that this transaction has redriven
+--
+-- The caller cancels them. Their saved outcome stops counting as a failure, so that a redrive of all cancelled jobs
+-- can't run them. This leaves alone a hook that an operator has redriven, and the one that does Celery's bookkeeping.
+--
+-- Returns `job_id` of each.
+-- Locks   jobs_active rows, SKIP LOCKED, and their job_dependencies rows, until commit.
+-- Index   job_dependencies_parent, jobs_active_pkey
+WITH waiting AS MATERIALIZED (
+    SELECT edge.job_id, edge.parent_id
+    FROM job_dependencies AS edge
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = edge.job_id
+            AND jobs_active.status <> 'running'
+            AND jobs_active.started_at IS NULL
+            AND jobs_active.generation = 0
+            AND jobs_active.job_name <> @SETTLE
+        FOR UPDATE SKIP LOCKED
+    ) AS hook
+    WHERE edge.parent_id = ANY (%(ids)s::bigint[])
+        AND edge.wants = 'failure'
+        AND @is_hook(edge)
+)
+UPDATE job_dependencies
+SET fingerprint = @unneeded()
+FROM waiting
+WHERE job_dependencies.job_id = waiting.job_id
+    AND job_dependencies.parent_id = waiting.parent_id
+RETURNING job_dependencies.job_id

@@ -454,11 +454,11 @@ class TestJobsThatFollowAFailure:
         assert not worker.connection.execute("SELECT FROM job_places WHERE place < 0").fetchall()
         assert ids(worker.drain()) == [wire.id]
 
-    def test_a_hook_does_not_wait(self, worker):
+    def test_a_hook_is_cancelled_instead_of_waiting(self, worker):
         hook = DeclaredHook(job_name="tests.noop", hook_name="tests.hook", queue="default")
         declare_hooks(worker.connection, [hook])
         job = dead(worker)
 
         operations.redrive(job)
 
-        assert (ActiveJob.objects.count(), held()) == (2, {})
+        assert (ActiveJob.objects.get().pk, held()) == (job.id, {})

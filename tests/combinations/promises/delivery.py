@@ -203,7 +203,8 @@ def _finished_unaware(history, life):
 def one_hook_for_each_unsuccessful_end(history):
     """There is exactly one on_failure hook for each end that is a failure, by every path.
 
-    The exception is a successor that ends before its predecessor.
+    The exceptions are a successor that ends before its predecessor, and a job that is redriven
+    before its hook has started.
     """
     hooks = {
         run.job: run.parents[0][0] for run in history.runs if run.kind == "hook" and run.parents
@@ -214,7 +215,7 @@ def one_hook_for_each_unsuccessful_end(history):
             life for life in lives if life.has_failed and not (life.is_unneeded or life.done_by)
         ]
         ends = len(failures) if lives[0].creator.kind.has_hook else 0
-        exempt = sum(life.may_have_ended_first for life in failures)
+        exempt = sum(bool(life.may_have_ended_first or life.next) for life in failures)
         if not ends - exempt <= counts[job] <= ends:
             yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"
 
