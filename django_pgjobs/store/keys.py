@@ -289,13 +289,15 @@ def keep_keys(
     ids: Sequence[JobId],
     *,
     gates: list[str] | None = None,
+    ends_at: list[datetime | None] | None = None,
 ) -> None:
     """Record in ``job_keys`` that the jobs ``ids`` hold the keys of ``jobs``, for their periods.
 
-    With ``gates``, the rows are stored under those names instead of under the keys.
+    With ``gates``, the rows are stored under those names instead of under the keys. A period ends
+    early at its time in ``ends_at``, unless that would take away more than half of it.
     """
     params = {**_key_params(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
-    execute(connection, "keys/keep_keys", params | {"key_gates": gates})
+    execute(connection, "keys/keep_keys", params | {"key_gates": gates, "ends_at": ends_at})
 
 
 def keep_latest(

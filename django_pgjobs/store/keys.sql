@@ -525,6 +525,9 @@ JOIN wanted ON wanted.tenant_id = taken.tenant_id
 -- key_gates         text[]      to store in place of the keys; null to store the keys
 -- job_ids           bigint[]
 -- periods           interval[]  from now
+-- ends_at           timestamptz[]  a schedule's next time, which ends the period if it is in its second half; or null
+--
+-- A run that is later than that keeps the full period, so that the next run doesn't repeat its work at once.
 --
 -- Returns nothing.
 -- Locks   the rows of job_keys, in the order of their keys, until commit.
@@ -535,15 +538,19 @@ SELECT given.tenant_id,
     coalesce(given.key_gate, given.idempotency_key),
     given.job_id,
     statement_timestamp(),
-    statement_timestamp() + given.period
+    least(
+        statement_timestamp() + given.period,
+        CASE WHEN given.ends_at > statement_timestamp() + given.period / 2 THEN given.ends_at END
+    )
 FROM unnest(
     %(tenant_ids)s::bigint[],
     %(job_names)s::text[],
     %(idempotency_keys)s::text[],
     %(key_gates)s::text[],
     %(job_ids)s::bigint[],
-    %(periods)s::interval[]
-) AS given (tenant_id, job_name, idempotency_key, key_gate, job_id, period)
+    %(periods)s::interval[],
+    %(ends_at)s::timestamptz[]
+) AS given (tenant_id, job_name, idempotency_key, key_gate, job_id, period, ends_at)
 -- Not by gate: that is a hash, which sorts differently from the keys that the caller already holds.
 ORDER BY @key_lock_order(given)
 ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE

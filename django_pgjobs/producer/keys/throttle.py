@@ -30,13 +30,13 @@ from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
 from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
-from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob
 from ..inserting import insert_or_find, insert_successor, protect_returned_jobs
 from .doomed_holders import free_doomed_holder_key
 from .former_names import find_holders_of_renamed
 from .key_order import ContendedKeyError, in_key_order
 from .restarts import free_unneeded_successor_key
+from .scheduled_periods import find_period_ends
 from .succession import free_keys_of_cancelled_children
 
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
@@ -97,7 +97,9 @@ def _try_enqueue(
     if to_insert := unresolved(requests):
         insert_or_find(connection, to_insert)
         # The keys were taken before the jobs had ids, so write the ids now.
-        keep_keys(connection, job_rows(to_insert), [request.handle.id for request in to_insert])
+        jobs = job_rows(to_insert)
+        ids = [request.handle.id for request in to_insert]
+        keep_keys(connection, jobs, ids, ends_at=find_period_ends(jobs))
 
 
 def _free_unused_key(
@@ -127,10 +129,7 @@ def _take_keys_or_find_holders(
     with_child_holders = [request for request in requests if request.result is not None]
     if not (remaining := unresolved(requests)):
         return with_child_holders
-    jobs = job_rows(remaining)
-    holders = _take_keys(connection, jobs, ignored_holder_ids)
-    warn_if_run_skipped(jobs, holders)
-    for holder in holders:
+    for holder in _take_keys(connection, job_rows(remaining), ignored_holder_ids):
         request = at_position(remaining, holder.position)
         # job_id is None if the key was free, and this call has taken it.
         if holder.job_id is not None:
