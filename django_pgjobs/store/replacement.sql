@@ -341,7 +341,7 @@ FROM superseded
 -- ids               bigint[]       locked by the caller, each once
 -- payloads          jsonb[]        of the same length, as all that follow
 -- payload_versions  smallint[]
--- metas             jsonb[]        only `key_order`, `previous_run` and `reruns` are used; null for none
+-- metas             jsonb[]        only `key_order`, `safe_text`, `previous_run` and `reruns` are used; null for none
 -- scheduled_at      timestamptz[]  null for the delay from now
 -- delays            interval[]     null for none
 -- expires_at        timestamptz[]  null for expires_in
@@ -358,7 +358,8 @@ FROM superseded
 --
 -- A next run is a job that the previous run's handler has enqueued. If any other caller changes it, it does that
 -- caller's work too, so it loses its link to the previous run and its count of reruns.
--- A job's meta keeps the last `at` that it was given.
+-- A job's meta keeps the last `at` that it was given, and the last `expires` if that was a duration. Such an expiry
+-- moves with the scheduled time.
 --
 -- A debounced job represents the latest change, so it must run after everything committed before that.
 -- It loses its positions, and the caller assigns new ones as for a new job.
@@ -372,8 +373,10 @@ WITH given AS MATERIALIZED (
         wanted.payload_version,
         jsonb_strip_nulls(jsonb_build_object(
             'key_order', wanted.meta -> 'key_order',
+            'safe_text', wanted.meta -> 'safe_text',
             'reruns', coalesce(wanted.meta -> 'reruns', @time_note(job.enqueued_for)),
-            'previous_run', CASE WHEN wanted.meta -> 'previous_run' = job.previous_run THEN job.previous_run END
+            'previous_run', CASE WHEN wanted.meta -> 'previous_run' = job.previous_run THEN job.previous_run END,
+            'expires_in', CASE WHEN wanted.sets_expiry THEN extract(epoch FROM wanted.expires_in)::float8 ELSE job.expires_in END
         )) AS meta,
         CASE
             WHEN NOT wanted.postpones THEN job.scheduled_at
@@ -381,7 +384,7 @@ WITH given AS MATERIALIZED (
             ELSE least(asked.scheduled_at, greatest(job.created_at + wanted.at_most, job.scheduled_at))
         END AS scheduled_at,
         wanted.expires_at,
-        wanted.expires_in,
+        CASE WHEN wanted.sets_expiry THEN wanted.expires_in ELSE make_interval(secs => job.expires_in) END AS expires_in,
         wanted.postpones,
         wanted.sets_expiry,
         wanted.debounce_gate,
@@ -429,7 +432,9 @@ WITH given AS MATERIALIZED (
             jobs_active.group_key,
             jobs_active.held_by,
             coalesce(jobs_active.meta #>> '{reruns,at}', jobs_active.meta #>> '{reruns,enqueued_for}')::numeric AS enqueued_for,
-            jobs_active.meta -> 'previous_run' AS previous_run
+            jobs_active.meta -> 'previous_run' AS previous_run,
+            -- A redrive may have removed the expiry.
+            CASE WHEN jobs_active.expires_at IS NOT NULL THEN (jobs_active.meta ->> 'expires_in')::float8 END AS expires_in
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
         LIMIT 1
@@ -439,10 +444,11 @@ changed AS (
     UPDATE jobs_active AS job
     SET payload = given.payload,
         payload_version = given.payload_version,
-        meta = nullif(coalesce(job.meta - 'key_order' - 'previous_run' - 'reruns', '{}') || given.meta, '{}'),
+        meta = nullif(coalesce(job.meta - 'key_order' - 'safe_text' - 'previous_run' - 'reruns' - 'expires_in', '{}') || given.meta, '{}'),
         scheduled_at = given.scheduled_at,
         expires_at = CASE
             WHEN given.sets_expiry THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)
+            WHEN given.postpones THEN coalesce(given.scheduled_at + given.expires_in, job.expires_at)
             ELSE job.expires_at
         END,
         group_key = given.group_key,

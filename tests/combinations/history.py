@@ -148,23 +148,13 @@ class Life:
     #: Whether it was cancelled while an expiry would have applied.
     retry_may_expire: bool = False
 
-    def setters(self, option, until=None):
-        """Return the enqueues whose option may be in force, in the end or after a call.
+    def setters(self, option):
+        """Return the enqueues whose option may be in force in the end.
 
         There are several only if calls overlapped with each other, or with the job's start or end.
         """
-        found = [
-            one
-            for one in self.updates
-            if getattr(one, option) is not None
-            and not (until and one.call != until.call and self._is_before(until, one))
-        ]
-        certain = [
-            one
-            for one in found
-            if (self.updates[one] or one is until)
-            and (not until or one.call == until.call or self._is_before(one, until))
-        ]
+        found = [one for one in self.updates if getattr(one, option) is not None]
+        certain = [one for one in found if self.updates[one]]
         return [
             one
             for one in (self.creator, *found)
@@ -188,11 +178,11 @@ class Life:
 
     @property
     def deadlines(self):
-        """Times before and after its expiry, which counts from its time when that was set."""
+        """Times before and after its expiry, which counts from its latest time."""
         return [
             moment + (timing.delay or 0) + (one.expires or inf)
             for one in self.setters("expires")
-            for timing in self.setters("delay", until=one)
+            for timing in self.setters("delay")
             for moment in (timing.began, timing.returned)
         ]
 
@@ -211,6 +201,12 @@ class Life:
         if self.retry_may_expire:
             return min(self.ended, max(self.runs[-1].owned_until, min(self.deadlines)))
         return self.ended if self.runs else min(self.ended, *self.deadlines)
+
+    @property
+    def may_be_doomed(self):
+        """Whether an enqueue may have taken its key, because its parents would cancel it."""
+        has_parents = self.creator.wants or self.inherited
+        return bool(has_parents) and self.status == "cancelled" and not self.runs
 
     def may_be_stopping(self, enqueue):
         """Return whether it may have been running, and asked to stop, during a call."""
@@ -253,7 +249,8 @@ class Life:
         # A manual cancellation that comes just too late replaces the message.
         if self.cancels and self.fingerprint == "unneeded":
             return True
-        return self.is_superseded or self.message.endswith(("nothing failed.", "was not needed."))
+        endings = ("nothing failed.", "was not needed.", "took its key.")
+        return self.is_superseded or self.message.endswith(endings)
 
     @property
     def holds_group_until(self):

@@ -76,6 +76,7 @@ class UpdatedQueue(Queue):
                 if not new.replace:
                     latest = max(job.created_at + job.declared.debounce_at_most, job.due_at)
                     job.due_at = min(new.due_at, latest)
+                    job.expires = new.expires
                     job.expires_at = new.expires and job.due_at + new.expires
                 return "replaced", [job]
         return "created", [self.write(new)]
@@ -89,8 +90,10 @@ class UpdatedQueue(Queue):
             if new.has_time:
                 job.due_at = new.due_at
                 job.has_turn &= job.due_at <= self.now
-            if new.expires:
-                job.expires_at = job.due_at + new.expires
+            # The model's expiries are all durations, which move with the time.
+            if new.expires or (new.has_time and job.expires_at is not None):
+                job.expires = new.expires or job.expires
+                job.expires_at = job.due_at + job.expires
 
     def inherit_parents(self, new, started):
         """Except for those that would wait for the new job, or have succeeded and are gone."""

@@ -18,7 +18,6 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...definitions.arguments.dict_order import read_key_order
 from ...definitions.attempts.reruns import meta_with_requested_start
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import shortened
@@ -28,11 +27,12 @@ from ...store.gates.dependencies import Dependency
 from ..enqueue_requests import EnqueueRequest, job_rows
 from ..guards.unapplied import warn_if_replace_ignored_options, warn_unapplied
 from ..inserting import insert_or_find, protect_returned_jobs
-from ..meta import meta_with_order
+from ..meta import meta_for_payload_of
 from ..options import EnqueueOptions
 from .debounce import enqueue_debounced
 from .hidden_duplicates import check_for_hidden_duplicates
 from .key_order import in_key_order
+from .relative_expiry import meta_with_expiry
 from .replacement import replacing_writer
 from .throttle import enqueue_throttled
 
@@ -236,13 +236,14 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     is_later_debounced = later.key_policy.postpones
     if policy is None or policy.if_started == "skip" or is_later_debounced:
         policy = later.key_policy
-    # The meta records the requested time and the order of dict items, so take both from ``later``.
+    # The meta records the requested time and describes the payload, so take both from ``later``.
     meta = meta_with_requested_start(first.meta, later.scheduled_at)
+    meta = meta_with_expiry(meta, first.expires_in)
     return replace(
         first,
         payload=later.payload,
         payload_version=later.payload_version,
-        meta=meta_with_order(meta, read_key_order(later.meta)),
+        meta=meta_for_payload_of(meta, later.meta),
         group_key=later.group_key or first.group_key,
         key_policy=replace(
             policy,

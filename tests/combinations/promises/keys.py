@@ -9,6 +9,7 @@ from math import inf
 def key_never_has_two_waiting_jobs(history):
     """A unique key never has two jobs that have not started."""
     lives = [life for life in history.lives if life.creator.takes_key and not life.may_be_spare]
+    lives = [life for life in lives if not life.may_be_doomed]
     for pair in combinations(lives, 2):
         first, second = sorted(pair, key=lambda life: life.written)
         is_always_written = second.creator.wants and second.generation == 0
@@ -274,7 +275,7 @@ def _holders(history, enqueue):
         )
         is_unfinished = is_earlier and life.holds_key_until > enqueue.returned
         may_yield = may_be_taken_over or life.may_be_stopping(enqueue) or life.may_be_spare
-        if life.creator.takes_key and is_unfinished and not may_yield:
+        if life.creator.takes_key and is_unfinished and not (may_yield or life.may_be_doomed):
             yield life
 
 

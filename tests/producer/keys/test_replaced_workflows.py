@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
 from django.db import connection
+from django.utils import timezone
 
 from django_pgjobs import Cancel, JobContext, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.exceptions import InvalidOption
@@ -262,8 +264,8 @@ def test_a_replacement_that_skips_a_started_job_does_not_suppress_another(payrol
     assert ActiveJob.objects.exclude(pk=old.id).get().payload["amount"] == 3100
 
 
-def test_a_time_beyond_the_old_expiry_is_reported(payroll, caplog):
-    payroll.pay.using(expires="1h").enqueue(7, 3000)
+def test_a_time_beyond_a_fixed_deadline_is_reported(payroll, caplog):
+    payroll.pay.using(expires=timezone.now() + timedelta(hours=1)).enqueue(7, 3000)
     payroll.correct.using(delay="1d").enqueue(7, 3100)
 
     assert "expires" in caplog.text
