@@ -42,6 +42,7 @@ from .guards.secrets import check_meta_for_secrets, protect_arguments
 from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
 from .keys.next_runs import classify_self_enqueue
+from .keys.relative_expiry import meta_with_expiry
 from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, meta_with_safe_text, repeats_running_job
 from .options import EnqueueOptions, to_aware_utc
@@ -117,6 +118,7 @@ def new_job(
         # A running job may enqueue its own key. To tell a wanted next run from an endless loop,
         # record the time that the job is enqueued for, and which code is enqueueing it.
         job.meta = meta_with_requested_start(job.meta, job.scheduled_at)
+        job.meta = meta_with_expiry(job.meta, job.expires_in)
         classify_self_enqueue(job, definition, options)
     # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
     # and the group are derived from the plaintext.

@@ -29,6 +29,7 @@ from ..schema.job_meta import (
     PARENT_TAGS,
     SAFE_TEXT,
     SENTRY_TRACE,
+    SOURCE_TAGS,
     TAGS,
     WORKFLOWS,
     parse_meta,
@@ -139,6 +140,7 @@ def _tag_entries(
     so do its descendants. Erasing a person's jobs by tag only reports such a job.
     """
     tags = _inherited_tags(parent, TAGS, child_tags)
+    tags += [tag for tag in _inherited_tags(parent, SOURCE_TAGS, child_tags) if tag not in tags]
     parent_tags = _inherited_tags(parent, PARENT_TAGS, child_tags)
     if is_shared:
         parent_tags = [*dict.fromkeys(tags + parent_tags)][:MAX_TAGS]

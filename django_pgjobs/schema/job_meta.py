@@ -20,6 +20,8 @@ ACTIVE_ZONE: Final = "active_zone"
 TAGS: Final = "tags"
 #: The tags that it has inherited through a job that several people may share.
 PARENT_TAGS: Final = "parent_tags"
+#: The tags of the job whose failure it handles. Its children get them, but filters ignore them.
+SOURCE_TAGS: Final = "source_tags"
 #: What ``tenant_id`` stands for: ``uuid:…``, ``text:…``, or the digits of a large integer.
 TENANT_KEY: Final = "tenant_key"
 #: The order of dict keys in ``payload``.
