@@ -6,15 +6,19 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 import pytest
-from cryptography.fernet import Fernet
 from django.template import Context, Engine
 from django.utils.html import format_html
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext_lazy
 
-from django_pgjobs import enqueue_batch
+from django_pgjobs import enqueue_batch, enqueue_many, operations
 from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.definitions.arguments.encryption import stored_arguments, upcast_arguments
+from django_pgjobs.administration.privacy.reencryption import reencrypt
+from django_pgjobs.definitions.arguments.encryption import (
+    new_key,
+    stored_arguments,
+    upcast_arguments,
+)
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
@@ -46,7 +50,7 @@ def notify(declare, seen):
 
 @pytest.fixture
 def _encrypted(settings):
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [Fernet.generate_key().decode()], "ENCRYPT": True}
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}
 
 
 def types_in(value):
@@ -180,3 +184,45 @@ def test_a_clone_keeps_the_safe_text_that_was_not_edited(notify, seen, entered, 
     run_jobs()
 
     assert list(map(type, seen)) == [SafeString, kind]
+
+
+@pytest.mark.parametrize("was_encrypted", [False, True])
+def test_reencrypted_text_stays_safe(notify, seen, settings, was_encrypted):
+    old, new = new_key(), new_key()
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [old], "ENCRYPT": was_encrypted}
+    notify.enqueue([PLAIN, SAFE])
+    before = ActiveJob.objects.get().payload
+
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new, old], "ENCRYPT": True}
+    reencrypt()
+    assert ActiveJob.objects.get().payload != before
+    run_jobs()
+
+    assert types_in(seen) == types_in([[PLAIN, SAFE]])
+
+
+@pytest.mark.usefixtures("_encrypted")
+def test_a_renamed_job_keeps_its_safe_text(declare, notify, seen):
+    @declare
+    def former(value):
+        raise AssertionError
+
+    operations.move(former.enqueue(SAFE).id, job=notify)
+    run_jobs()
+
+    assert types_in(seen) == types_in([SAFE])
+
+
+@pytest.mark.parametrize(("first", "later"), [(SAFE, PLAIN), (PLAIN, SAFE)], ids=["plain", "safe"])
+@pytest.mark.parametrize("is_bulk", [False, True])
+def test_replaced_arguments_are_as_safe_as_the_later_ones(notify, seen, first, later, is_bulk):
+    keyed = notify.using(idempotency_key="notice", replace=True)
+
+    if is_bulk:
+        enqueue_many([keyed.prepare(first), keyed.prepare(later)])
+    else:
+        keyed.enqueue(first)
+        keyed.enqueue(later)
+    run_jobs()
+
+    assert types_in(seen) == types_in([later])

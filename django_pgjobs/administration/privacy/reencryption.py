@@ -35,6 +35,7 @@ from ...definitions.arguments.encryption import (
 from ...definitions.arguments.files import read_remaining_files, referenced_files, write_files
 from ...definitions.arguments.guards import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, not_stored_reason
+from ...definitions.arguments.safe_text import meta_for_new_form
 from ...definitions.attempts.encryption import (
     DECRYPTION_ERRORS,
     RESULT,
@@ -375,13 +376,15 @@ def _columns_for_payload(
 ) -> dict[str, Any]:
     """Return the columns to update for a new payload.
 
-    ``meta`` may record the order of the dict keys in the payload, which jsonb doesn't keep. That
-    record describes the payload's plaintext, so it changes too.
+    ``meta`` may record the order of the dict keys in the payload, and which of its text is safe.
+    Both records describe the stored form, so they change too.
     """
-    if isinstance(row, CronSchedule) or read_key_order(row.meta) is None:
+    if isinstance(row, CronSchedule):
         return {"payload": payload}
-    order = describe_key_order(encode(payload), has_kwargs=True)
-    return {"payload": payload, "meta": meta_with_key_order(row.meta, order)}
+    meta = meta_for_new_form(row.meta, row.payload, payload)
+    if read_key_order(meta) is not None:
+        meta = meta_with_key_order(meta, describe_key_order(encode(payload), has_kwargs=True))
+    return {"payload": payload} if meta == row.meta else {"payload": payload, "meta": meta}
 
 
 def _encrypted_payload(
