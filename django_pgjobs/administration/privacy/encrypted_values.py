@@ -8,9 +8,8 @@ columns, with each value replaced by what ``visit`` has returned. It writes noth
 - Erasure calls the ``read_…`` functions at the end of this module. They pass a ``visit`` that only
   collects the values, and ignore the returned columns.
 
-A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
-returned as an object, such as a dataclass. A result that is *wrapped*, because it contains NUL, is
-as opaque to SQL as a ciphertext, so erasure reads it like one.
+A *cursor* is the checkpoint that a handler has saved. A result that is *wrapped*, because it
+contains NUL, is as opaque to SQL as a ciphertext, so erasure reads it like one.
 """
 
 from __future__ import annotations
@@ -24,7 +23,6 @@ from django.db.models import Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
 from ...definitions.arguments.codec import NOT_STORED_TAG
-from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...definitions.arguments.guards import unguard_value
 from ...definitions.arguments.payloads import WRAPPED_NOTICE, is_wrapped
 from ...definitions.attempts.encryption import (
@@ -37,7 +35,6 @@ from ...definitions.attempts.encryption import (
     is_ciphertext,
     parse_log,
 )
-from ...definitions.attempts.typed_results import is_typed
 from ...definitions.steps.values import StepCipher
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
@@ -230,7 +227,7 @@ def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
 
 
 def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any] | None]]:
-    """Yield the id of each row's job or batch, and the typed results in that row.
+    """Yield the id of each row's job or batch, and its results with objects or dicts.
 
     The results are still encoded, and keyed by the id of the job that returned them. None means
     that the row is unreadable.
@@ -238,17 +235,14 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
     table = next(table for table in VALUE_TABLES if table.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
     rows = table.with_values(rows).alias(_stored=Cast(column, TextField()))
-    # A typed result is stored under the tag NOT_STORED_TAG. An encrypted value (ENCRYPTED_MARK)
-    # may hide one.
-    candidates = rows.filter(
-        Q(_stored__contains=NOT_STORED_TAG) | Q(_stored__contains=ENCRYPTED_MARK)
-    )
+    # An object is stored as a dict too, and so is an encrypted value, which may hide either.
+    candidates = rows.filter(_stored__contains="{")
     for row in page_rows(candidates, _PAGE_SIZE, table.key):
         yield getattr(row, table.key), _read_typed(table, row)
 
 
 def _read_typed(table: ValueTable, row: Any) -> dict[int, Any] | None:
-    """Return the typed results in one row by job id, or None if the row is unreadable."""
+    """Return a row's results with objects or dicts by job id, or None if it is unreadable."""
     results: dict[Any, Any] = {}
     # A job that completed without running has the result of the job that did its work.
     predecessor_id = id_of_completing_job(row)
@@ -256,7 +250,7 @@ def _read_typed(table: ValueTable, row: Any) -> dict[int, Any] | None:
     def collect(value: StoredValue) -> Any:
         if value.cipher is RESULT:
             result = RESULT.decrypt(value.job_id, value.stored)
-            if is_typed(result):
+            if isinstance(result, dict | list):
                 results[predecessor_id or value.job_id] = result
         return value.stored
 
