@@ -19,7 +19,8 @@ from ...conf import get_connection
 from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
-from ..arguments.payloads import decode_stored, not_stored_reason
+from ..arguments.payloads import allowing_nul, decode_stored, not_stored_reason
+from ..arguments.safe_text import SAFE_NOTE, with_safe_text
 from ..registry import registry
 from .encryption import RESULT
 from .typed_results import decode_typed, is_typed, rebuild_returned, restore_enum_members
@@ -75,6 +76,9 @@ def rebuild_decrypted_result(job_id: int, decrypted: Any, job_name: str) -> Any:
 def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
     """Build the returned object from its data. If that fails, return a Misfit."""
     typed = decode_typed(decrypted)
+    if positions := typed.notes.get(SAFE_NOTE):
+        with allowing_nul():
+            return with_safe_text(typed.data, positions)
     if (definition := registry.find(job_name)) is None:
         return typed.data
     try:

@@ -14,6 +14,9 @@ Inside them, the format has three more rules:
 - A scalar is *boxed* as ``{"$value": <data>}``, because ``$unkept`` with a string says why a
   result wasn't stored. So is a list with notes.
 - The tag ``$pairs``, for a dict with keys of any type, is replaced by ``$unkept``.
+
+Plain data with safe text, as from ``format_html()``, is stored in this format too, with a note of
+its positions. 0.14.4 ignores that note, unless the return annotation has a class to rebuild.
 """
 
 from __future__ import annotations
@@ -41,7 +44,15 @@ from ..arguments.objects import (
     rebuild_enum_members,
     to_storable,
 )
-from ..arguments.payloads import allowing_nul, decode_stored, encode, encode_result, wrap_if_needed
+from ..arguments.payloads import (
+    allowing_nul,
+    decode_stored,
+    decode_value,
+    encode,
+    encode_result,
+    wrap_if_needed,
+)
+from ..arguments.safe_text import SAFE_NOTE, find_safe_text, may_have_safe_text
 from ..arguments.signatures import parameter_annotation, read_signature
 
 Handler = Callable[..., Any]
@@ -66,7 +77,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
 def _encode_plain_or_typed(handler: Handler | None, result: Any) -> str:
     max_bytes = get_settings().max_payload_bytes
     try:
-        return encode_result(result, max_bytes=max_bytes)
+        return _encode_plain(handler, result, max_bytes)
     except InvalidPayload as error:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
@@ -80,6 +91,17 @@ def _encode_plain_or_typed(handler: Handler | None, result: Any) -> str:
     with suppress(PayloadTooLarge), allowing_nul():
         return _encode_typed(add_fields_note(receiver, _NAME, result, typed), max_bytes)
     return _encode_typed(typed, max_bytes)
+
+
+def _encode_plain(handler: Handler | None, result: Any, max_bytes: int) -> str:
+    text = encode_result(result, max_bytes=max_bytes)
+    if not may_have_safe_text([result]) or (handler is not None and returned_classes(handler)):
+        return text
+    # A result near a limit is better stored as plain text than not at all.
+    with suppress(InvalidPayload), allowing_nul():
+        if positions := find_safe_text(result):
+            return _encode_typed(Typed(decode_value(text), {SAFE_NOTE: positions}), max_bytes)
+    return text
 
 
 def _encode_typed(typed: Typed, max_bytes: int) -> str:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from django.core.management import call_command
+from django.utils.safestring import SafeString
 
 from django_pgjobs import JobContext, enqueue_batch, get_job
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -81,6 +82,13 @@ def test_operators_see_a_result_with_nul(returning, admin_client, kind):
 def test_a_result_that_only_looks_like_one_with_nul_is_stored_as_usual(returning, value):
     assert finished(returning(Any, value)).result == value
     assert CompletedJob.objects.get().result in (value, {"$dict": value})
+
+
+def test_safe_text_with_nul_stays_safe(returning):
+    safe, plain = finished(returning(Any, [SafeString("<b>\0"), "<b>\0"])).result
+
+    assert safe == plain == "<b>\0"
+    assert (type(safe), type(plain)) == (SafeString, str)
 
 
 def test_an_argument_with_nul_is_still_refused(returning):
