@@ -10,6 +10,7 @@ import pytest
 
 from django_pgjobs import enqueue, enqueue_batch
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
+from django_pgjobs.definitions.arguments import payloads
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
 from django_pgjobs.definitions.attempts import cursors, errors, logs, output, progress
 from django_pgjobs.definitions.gates import breakers, limits
@@ -106,7 +107,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Limit name": f"{limits._MAX_NAME_LENGTH} characters",
         "Circuit breaker name": f"{breakers._LONGEST_NAME} characters",
         "Release": f"{validation.MAX_RELEASE_LENGTH} characters",
-        "Result": f"{defaults.max_payload_bytes // 2**10} kB",
+        "Result": f"{payloads.MAX_RESULT_BYTES // 2**20} MB",
         "Cursor": f"{cursors.MAX_CURSOR_BYTES // 2**20} MB",
         "Name of a step or message": f"{MAX_NAME_BYTES} bytes",
         "Result of a step, value of a message": f"{defaults.max_payload_bytes // 2**10} kB",
