@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from .connections.placeholders import bigints
 from .enqueue import NewJob
-from .execute import Executor, JobId, execute, fetch_values
+from .execute import Executor, JobId, execute, fetch_value, run
+from .gates.batches import read_members_since
 
 
 def find_doomed(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId]) -> list[int]:
@@ -25,7 +26,16 @@ def find_doomed(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobI
         "shared_positions": bigints(position for position, _ in shared),
         "shared_ids": bigints(parent_id for _, parent_id in shared),
     }
-    return fetch_values(connection, "keys/find_doomed", params)
+    rows = run(connection, "keys/find_doomed", params)
+    batch_ids = {batch_id for _, batch_id in rows if batch_id is not None}
+    healthy = {batch_id for batch_id in batch_ids if not has_failed_member(connection, batch_id)}
+    return sorted({position for position, batch_id in rows if batch_id not in healthy})
+
+
+def has_failed_member(connection: Executor, batch_id: int) -> bool:
+    """Return whether a batch can't succeed, because one of its members has failed."""
+    params = {"batch_id": batch_id, "since": read_members_since(connection, batch_id)}
+    return bool(fetch_value(connection, "keys/has_failed_member", params))
 
 
 def mark_forfeited(connection: Executor, job_id: JobId) -> None:

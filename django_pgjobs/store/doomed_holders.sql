@@ -7,7 +7,7 @@
 -- A job that is being cancelled counts as failed, because its dependents are cancelled even if it completes. Those of
 -- a superseded job aren't: they wait for its successor. As in verdicts, a job that cannot be found has failed.
 --
--- Returns `position` of each.
+-- Returns `position` of each. A row with a `batch_id` counts only if has_failed_member is true of that batch.
 -- Index   job_dependencies_pkey, jobs_active_pkey, jobs_active_batch, jobs_completed_pkey
 WITH RECURSIVE needed (position, id) AS (
     SELECT holder.position, parent.id
@@ -29,9 +29,10 @@ WITH RECURSIVE needed (position, id) AS (
         )
     ) AS parent (id)
 )
-SELECT DISTINCT needed.position
+SELECT DISTINCT needed.position,
+    CASE WHEN @is_batch(needed.id) THEN needed.id END AS batch_id
 FROM needed
-WHERE coalesce(
+WHERE @is_batch(needed.id) OR coalesce(
     (
         SELECT CASE WHEN jobs_active.cancel_requested THEN NOT @is_superseded(own) ELSE @has_forfeited(jobs_active) END
         FROM jobs_active
@@ -44,12 +45,31 @@ WHERE coalesce(
         WHERE saved.parent_id = needed.id AND saved.wants = 'success' AND saved.status IS NOT NULL
         LIMIT 1
     ),
-    CASE
-        WHEN @is_batch(needed.id) THEN (SELECT batch.outcome = 'failure' FROM (@batch_outcome(needed.id)) AS batch)
-        ELSE (SELECT @has_failed(ended) FROM @finished_jobs(ARRAY[needed.id]) AS ended LIMIT 1)
-    END,
+    (SELECT @has_failed(ended) FROM @finished_jobs(ARRAY[needed.id]) AS ended LIMIT 1),
     true
 )
+
+
+-- keys/has_failed_member: read whether a member of a batch has failed.
+--
+-- batch_id  bigint
+-- since     timestamptz  from read_members_since
+--
+-- Unlike the fragment batch_outcome, this needs only the columns of the history that a producer may read.
+--
+-- Returns one boolean.
+-- Index   jobs_completed_batch, in the partitions since then
+SELECT coalesce(
+    (SELECT true FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint AND job_batches.purged > 0),
+    (SELECT true FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint AND @has_failed(kept) LIMIT 1),
+    (
+        SELECT true
+        FROM jobs_completed AS member
+        WHERE member.batch_id = %(batch_id)s::bigint AND member.completed_at >= @given_since() AND @has_failed(member)
+        LIMIT 1
+    ),
+    false
+) AS has_failed
 
 
 -- keys/mark_forfeited: keep a job whose key an enqueue has taken from running, even if its parents succeed after all.

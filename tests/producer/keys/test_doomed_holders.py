@@ -112,6 +112,14 @@ def test_a_job_keeps_its_key_while_its_parents_may_succeed(charge, ship):
         assert ship.using(after=noop.enqueue()).enqueue().id == old.id
 
 
+def test_so_does_a_job_that_waits_for_a_batch(ship):
+    batch = enqueue_batch([noop.prepare(), noop.using(delay="1h").prepare()])
+    old = ship.using(after=batch).enqueue()
+    run_jobs()
+
+    assert ship.using(after=noop.enqueue()).enqueue().id == old.id
+
+
 def test_a_job_that_runs_after_any_outcome_keeps_its_key(charge, ship):
     parent = charge.enqueue()
     old = ship.using(after_ended=parent).enqueue()
