@@ -164,9 +164,9 @@ class TestTypedArguments:
         assert "schedules deleted: 1" in output.out
         assert not output.err
 
-    def test_other_values_other_fields_and_plain_dicts_are_left(self, send):
+    def test_other_values_and_other_fields_are_left(self, send):
         send.enqueue(Shipment(420, id=42))
-        send.enqueue(Shipment(43), {"customer_id": 42})
+        send.enqueue(Shipment(43), {"product_id": 42})
 
         assert erase(Person(arguments={"customer_id": 42})) == erasure.Erasure()
 

@@ -294,8 +294,8 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         parent_by_hook = find_erasable_hooks(new_ids, clears_celery_meta=True)
         parents |= parent_by_hook
         ids = parent_by_hook.keys()
-    # Leave the running jobs for the next erasure, and the parents of running hooks too. A hook has
-    # no tags, so the next erasure can find it only through its parent.
+    # Leave the running jobs for the next erasure, and the parents of running hooks too. The next
+    # erasure may be able to find a hook only through its parent.
     postponed = running
     while postponed:
         erasable -= postponed

@@ -1,8 +1,8 @@
 """The part of an erasure's search that matches arguments by name, such as ``customer_id=42``.
 
 An argument may be stored at the top of a payload, in a Django task's ``args`` or ``kwargs``, or in
-an outbox event's data. It may also be a field of a *typed* argument or result, which is an object
-such as a dataclass.
+an outbox event's data. It may also be a field in an argument or a result: in a dict, or in a
+*typed* value, which is an object such as a dataclass.
 
 A *subject* is what holds a value, such as ``("job", 7)``. A *doubtful* match may be someone else's
 data, so it is reported but not erased.
@@ -19,18 +19,16 @@ from django.db.models.fields.json import KeyTransform
 
 from ...definitions.arguments.codec import TYPED, split_tag
 from ...definitions.arguments.task_arguments import KWARGS
+from ...definitions.attempts.typed_results import is_typed
 from ...definitions.django_tasks import positional_values
 from ...definitions.registry import registry
 from ...states import EVENT_JOBS
+from .field_search import FieldSearch, Verdict
 from .spellings import Spellings
-from .task_formats import walk
 from .texts import Subject
 
 #: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
-
-#: Any class may have these fields, so their names don't say whether 42 is a person or a product.
-_GENERIC_FIELDS: Final = ("id", "pk")
 
 
 class ArgumentSearch:
@@ -45,6 +43,7 @@ class ArgumentSearch:
 
     def __init__(self, wanted: Sequence[tuple[str, Spellings]]) -> None:
         self._wanted = wanted
+        self._fields = FieldSearch(wanted, Spellings.matches)
         self.doubtful: set[Subject] = set()
         # Cached, because each lookup of a missing task would try to import it again.
         self._load_definition = cache(registry.load)
@@ -60,6 +59,10 @@ class ArgumentSearch:
         return [
             Q(payload__contains=Value(arguments, JSONField())) for arguments in of_jobs + of_tasks
         ]
+
+    def list_field_patterns(self) -> list[str]:
+        """Return patterns for the JSON text of a row that may have an argument as a field."""
+        return [rf"(?:[:,] |\[)\{{.*{key}" for key in self._fields.list_key_patterns()]
 
     def find_in_any_spelling(self, rows: QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments by name, in plain text."""
@@ -96,29 +99,29 @@ class ArgumentSearch:
             self.doubtful.add(subject)
         return {}
 
-    def is_in(self, arguments: dict[str, Any], subject: Subject) -> bool:
-        """Return whether one of a subject's arguments matches, or a field of a typed one."""
-        for name, spellings in self._wanted:
-            if name in arguments and spellings.matches(arguments[name]):
-                return True
-        objects = [data for tag, data in map(split_tag, arguments.values()) if tag == TYPED]
-        return self.identifies_person(self.find_matching_fields(objects), subject)
+    def is_in(self, argument_dicts: list[dict[str, Any]], subject: Subject) -> bool:
+        """Return whether one of a subject's arguments matches, or a field in one."""
+        for arguments in argument_dicts:
+            for name, spellings in self._wanted:
+                if name in arguments and spellings.matches(arguments[name]):
+                    return True
+        values = [value for arguments in argument_dicts for value in arguments.values()]
+        objects = [data for tag, data in map(split_tag, values) if tag == TYPED]
+        verdict = max(
+            self._fields.judge_objects(objects), self._fields.judge_dicts(argument_dicts)
+        )
+        return self.identifies_person(verdict, subject)
 
-    def find_matching_fields(self, objects: list[Any]) -> set[str]:
-        """Return the names of the objects' fields that have a wanted name and its value."""
-        return {
-            _normalize_field_name(name)
-            for name, spellings in self._wanted
-            if any(map(spellings.matches, _read_fields(objects, name)))
-        }
+    def judge_result(self, result: Any) -> Verdict:
+        """Judge a result, given as decrypted and parsed JSON, by its fields."""
+        judge = self._fields.judge_objects if is_typed(result) else self._fields.judge_dicts
+        return judge(result)
 
-    def identifies_person(self, matching_fields: set[str], subject: Subject) -> bool:
-        """Return whether the fields identify the person. ``id`` or ``pk`` alone is doubtful."""
-        if matching_fields.difference(_GENERIC_FIELDS):
-            return True
-        if matching_fields:
+    def identifies_person(self, verdict: Verdict, subject: Subject) -> bool:
+        """Return whether the verdict on a subject is a match, and note it if it is doubtful."""
+        if verdict is Verdict.DOUBTFUL:
             self.doubtful.add(subject)
-        return False
+        return verdict is Verdict.MATCH
 
 
 def _argument_dicts_in(payload: Any, job_name: str = "") -> Iterator[dict[str, Any]]:
@@ -128,17 +131,3 @@ def _argument_dicts_in(payload: Any, job_name: str = "") -> Iterator[dict[str, A
         yield from _argument_dicts_in(payload.get(KWARGS))
         if job_name in EVENT_JOBS:
             yield from _argument_dicts_in(payload.get(_EVENT_DATA))
-
-
-def _read_fields(objects: list[Any], name: str) -> Iterator[Any]:
-    """Yield the value of each field with this name, at any depth of the encoded objects."""
-    for part in walk(objects):
-        if isinstance(part, dict):
-            for field, value in part.items():
-                if _normalize_field_name(field) == _normalize_field_name(name):
-                    yield value
-
-
-def _normalize_field_name(name: str) -> str:
-    """Give a field the same spelling as the alias that it is stored under, such as customerId."""
-    return name.replace("_", "").replace("-", "").lower()

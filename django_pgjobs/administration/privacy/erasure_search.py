@@ -8,7 +8,7 @@ argument files, and passes the values to the parts of the search: ``Texts`` matc
 - Each match is noted under its *subject*, a pair of a kind and an id, such as ``("job", 7)``.
 - A *doubtful* match may be someone else's data, so it is reported but not erased.
 - A *record* is a row that belongs to no job or schedule, such as an audit log entry.
-- A *typed* argument or result is an object, such as a dataclass, whose fields are searched too.
+- The *fields* of the dicts and objects in arguments and results are searched like arguments.
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ from django.db.models import Func, Q, Value
 from django.db.models.functions import Cast
 
 from ...conf import get_connection, get_shards
-from ...definitions.arguments.codec import TYPED
 from ...definitions.arguments.encryption import ENCRYPTED_MARK, decrypt_for_search
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.task_arguments import ARGS
@@ -44,13 +43,15 @@ from ...schema.job_data import (
     location_for_table,
     locations_by_kind,
 )
-from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, TAGS, TASK_ID, TENANT_KEY
+from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, SOURCE_TAGS, TAGS, TASK_ID, TENANT_KEY
+from ...states import SETTLE
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import filter_by_tenants
 from .argument_search import ArgumentSearch
 from .blanks import is_blank, is_blank_tag
 from .encrypted_values import read_encrypted, read_encrypted_copies, read_typed_results
+from .field_search import Verdict
 from .paging import page_keys, page_window
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
@@ -236,6 +237,8 @@ class Search:
         is_exact_match = _any_of(self.arguments.list_exact_conditions())
         if kind == "job":
             is_exact_match |= self._has_tag(TAGS)
+            # The hook of a Celery task must still run: see erased_tasks.py.
+            is_exact_match |= self._has_tag(SOURCE_TAGS) & ~Q(job_name=SETTLE)
         self._found.update((kind, pk) for pk in _ids(rows.filter(is_exact_match)))
         self._found.update((kind, pk) for pk in self.arguments.find_in_any_spelling(rows))
         if self.arguments or self.texts:
@@ -249,7 +252,7 @@ class Search:
             self._search_job_results(rows)
 
     def _search_job_results(self, jobs: models.QuerySet[Any]) -> None:
-        """Search the typed results of jobs, and those in their cursors, steps and dependencies."""
+        """Search the results of jobs, and those in their cursors, steps and dependencies."""
         if not self.arguments:
             return
         if jobs.model is CompletedJob:
@@ -258,7 +261,7 @@ class Search:
             self._search_results(model.objects.filter(job_id__in=_ids(jobs)), "job")
 
     def _search_results(self, rows: models.QuerySet[Any], kind: str) -> None:
-        """Search the fields of typed results.
+        """Search the fields of results.
 
         ``kind`` says whether the rows belong to a "job" or a "batch". One that only has a copy of
         another job's matching result doesn't count as the person's.
@@ -269,10 +272,10 @@ class Search:
                 self.unreadable.add(f"{kind} {row_id}")
             for job_id, result in (results or {}).items():
                 returned_by = ("job", job_id)
-                matching_fields = self.arguments.find_matching_fields([result])
-                if matching_fields and subject != returned_by:
+                verdict = self.arguments.judge_result(result)
+                if verdict is not Verdict.UNRELATED and subject != returned_by:
                     self._result_copies.add((subject, returned_by))
-                elif self.arguments.identifies_person(matching_fields, subject):
+                elif self.arguments.identifies_person(verdict, subject):
                     self._found.add(subject)
 
     def _has_tag(self, meta_key: str) -> Q:
@@ -305,8 +308,9 @@ class Search:
         """Yield a job's id and its unencrypted output, if that may have one of the texts."""
         # Output is stored in pieces, and a text may be split between two. So join them in order.
         pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
+        longest_words = [words[0] for words in self.texts.words.values()]
         for job_id in search_output(
-            get_connection(), _ids(jobs), self.texts.patterns, self.texts.non_ascii_patterns
+            get_connection(), _ids(jobs), longest_words, self.texts.non_ascii_patterns
         ):
             # Only an encrypted piece has a ``plain_length``.
             job_pieces = pieces.filter(job_id=job_id, plain_length=None)
@@ -316,7 +320,7 @@ class Search:
         """Search the jobs or schedules that SQL alone can't decide on.
 
         They may contain one of the texts, or their payload must be decoded first: it is encrypted,
-        in a file or a Celery message, or has typed or positional arguments.
+        in a file or a Celery message, or has fields or positional arguments.
         """
         # ENCRYPTED_MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a
         # file. Only a Celery task has a TASK_ID.
@@ -326,7 +330,8 @@ class Search:
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
         if self.arguments:
-            is_candidate |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
+            is_candidate |= Q(_text__regex=_HAS_POSITIONAL)
+            is_candidate |= Q(_text__iregex="|".join(self.arguments.list_field_patterns()))
         for row in page_window(rows.filter(is_candidate), PAGE_SIZE):
             self._search_row(row, (kind, row.pk))
 
@@ -370,9 +375,8 @@ class Search:
             argument_names = {name for arguments in argument_dicts for name in arguments}
             self.texts.search(walk(payload), subject, skipped_keys=argument_names)
         is_in_message = message and self.tasks.is_in_message(message, subject)
-        if is_in_message or any(
-            self.arguments.is_in(arguments, subject) for arguments in argument_dicts
-        ):
+        # The fields of a message's envelope are Celery's own.
+        if is_in_message or (not message and self.arguments.is_in(argument_dicts, subject)):
             self._found.add(subject)
         elif subject not in self.texts.matches:
             if message and isinstance(message.body, bytes):
@@ -416,7 +420,10 @@ def _may_contain(texts: Texts) -> Q:
 
     It applies to rows that have been through ``_with_text``.
     """
-    condition = _any_of(Q(_text__icontains=spelling) for spelling in texts.patterns)
+    # Not a pattern for each name: PostgreSQL caches only 32, and would compile them for each row.
+    condition = _any_of(
+        Q(*(Q(_text__icontains=word) for word in words)) for words in texts.words.values()
+    )
     for pattern in texts.non_ascii_patterns:
         condition |= Q(_text__iregex=pattern)
     return condition

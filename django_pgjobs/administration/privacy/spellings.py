@@ -24,6 +24,7 @@ from ...exceptions import UndecodablePayload
 from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
 from ...parsing.errors import clean_text
 from .blanks import has_empty_collection
+from .name_marks import with_plain_marks
 
 _HEX: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}"
 _UUID: Final = re.compile(rf"(?<![0-9a-z])(?:{_HEX})(?![0-9a-z])", re.I)
@@ -115,7 +116,7 @@ def _interpret(text: str) -> Iterator[Any]:
 def _comparison_key(value: Any) -> tuple[str, Any]:
     """Return a key that all spellings of a value share, and that no other value has."""
     if isinstance(value, str):
-        text = value.strip()
+        text = with_plain_marks(value).strip()
         if uuid := _read_uuid(text):
             return "other", uuid
         return "other", text.lower() if _EMAIL.fullmatch(text) else text

@@ -19,6 +19,7 @@ from ...definitions.arguments.task_arguments import name_arguments
 from ...definitions.attempts.encryption import DECRYPTION_ERRORS, decrypt_bytes
 from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
+from .field_search import FieldSearch, Verdict
 from .paging import page_rows
 from .spellings import Spellings
 from .task_formats import Message, read_result, walk
@@ -41,7 +42,8 @@ class TaskSearch:
     arguments: Sequence[tuple[str, Spellings]]
     texts: Texts
     unreadable: set[str] = field(default_factory=set)
-    #: The subjects that have one of the values by position, in a task with unknown parameters.
+    #: The subjects that have one of the values in a doubtful field, or by position in a task with
+    #: unknown parameters.
     doubtful: set[Subject] = field(default_factory=set)
     #: The values of ``global_keyprefix`` that the stored results have.
     _prefixes: set[str] = field(default_factory=lambda: {""})
@@ -130,7 +132,17 @@ class TaskSearch:
             return True
         if not self.arguments:
             return False
-        return self._has_argument(parts, subject)
+        # A message also has Celery's own dicts, such as the options of a signature.
+        is_result = subject[0] == CELERY_RESULT
+        data = value if is_result else [[call.get("args"), call["kwargs"]] for call in calls]
+        verdict = self._fields.judge_dicts(data)
+        if verdict is Verdict.DOUBTFUL:
+            self.doubtful.add(subject)
+        return verdict is Verdict.MATCH or self._has_argument(parts, subject)
+
+    @cached_property
+    def _fields(self) -> FieldSearch:
+        return FieldSearch(self.arguments, Spellings.is_spelled_by)
 
     def _has_argument(self, parts: list[Any], subject: Subject) -> bool:
         """Return whether a call among the parts has one of the arguments, and note any doubt."""

@@ -1,11 +1,12 @@
 """The rule by which an erasure matches a text.
 
 A text matches any stored value that contains it, ignoring case, unless it is only a part of a
-longer number, full name or email address. A UUID matches anywhere. There are three outcomes:
+longer number, full name or email address. A UUID matches anywhere. It doesn't matter how
+apostrophes, hyphens and spaces were typed. There are three outcomes:
 
 - A *match* is erased: "Ann Lee" in "Dear Ann Lee,".
 - A text inside a longer one is *doubtful*, and is reported but left alone: "Ann Lee" in
-  "Ann Lee-Smith".
+  "Ann Lee-Smith". So is a name with other kinds of marks between its words, such as "Ann-Lee".
 - It isn't even reported if the longer text is plainly something else: 1234 in 51234, or
   "ann@example.com" if a whole value is "mary.ann@example.com".
 
@@ -30,6 +31,7 @@ from uuid import UUID
 
 from ...definitions.arguments.payloads import encode
 from ...schema.job_data import FIELD_NAME
+from .name_marks import any_marks_pattern, same_marks_pattern, split_words, with_plain_marks
 from .spellings import locate_uuids, spell_uuids
 from .task_formats import walk
 
@@ -103,6 +105,7 @@ class Texts:
 
     Attributes:
         patterns: for each spelling, a regular expression that a matching value must contain.
+        words: for each spelling, the words that such a value must contain, the longest first.
         non_ascii_patterns: a pattern without boundaries for each spelling that isn't ASCII,
             because the server may not know the cases of its letters.
         matches: the texts that each subject has.
@@ -110,6 +113,7 @@ class Texts:
 
     def __init__(self, texts: Iterable[str]) -> None:
         self.patterns: dict[str, str] = {}
+        self.words: dict[str, list[str]] = {}
         self.matches = defaultdict[Subject, set[str]](set)
         self._texts_by_spelling = defaultdict[str, set[str]](set)
         # Each longer address that contains a searched one, with the subjects that have it.
@@ -118,15 +122,20 @@ class Texts:
         # The longer addresses that are known to be someone else's.
         self._addresses_of_others: set[str] = set()
         for text in texts:
+            plain = with_plain_marks(text)
             # A letter such as "ë" may be stored as one character, or as "e" and an accent.
-            composed = normalize("NFC", text)
-            decomposed = normalize("NFD", text)
+            composed = normalize("NFC", plain)
+            decomposed = normalize("NFD", plain)
             start, end = _boundary_patterns(composed)
-            for spelling in _spell(text) | _spell(composed) | _spell(decomposed):
-                self.patterns[spelling] = start + _any_case_pattern(spelling) + end
+            for spelling in _spell(plain) | _spell(composed) | _spell(decomposed):
+                pattern = same_marks_pattern(spelling, _any_case_pattern)
+                self.patterns[spelling] = start + pattern + end
+                self.words[spelling] = sorted(split_words(spelling), key=len, reverse=True)
                 self._texts_by_spelling[spelling].add(text)
         self.non_ascii_patterns = [
-            _any_case_pattern(spelling) for spelling in self.patterns if not spelling.isascii()
+            ".*".join(map(_any_case_pattern, split_words(spelling)))
+            for spelling in self.patterns
+            if not spelling.isascii()
         ]
 
     def __bool__(self) -> bool:
@@ -165,7 +174,13 @@ class Texts:
     def find_contained_spellings(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
-        return [spelling for spelling in self.patterns if spelling.upper() in folded]
+        return [
+            spelling
+            for spelling, words in self.words.items()
+            # The first condition only saves time.
+            if words[0].upper() in folded
+            and re.search(any_marks_pattern(spelling.upper()), folded, re.I)
+        ]
 
     def find_doubtful(self) -> set[Subject]:
         """Return the subjects with a longer text that isn't known to be someone else's."""

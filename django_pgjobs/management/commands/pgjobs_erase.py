@@ -245,11 +245,11 @@ class Command(ShardCommand):
 def _describe_doubts(names: list[str]) -> str:
     return (
         f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
-        "have the text inside a longer one, have the value in an object's id, have it by "
-        "position in a task whose code is missing, or descend from a tagged job through a unique "
-        "job. Look at the jobs in the admin, and erase this person's with another --argument or "
-        "a longer --text, or delete them with pgjobs_purge. If the rest are other people's, you "
-        "are done."
+        "have the text inside a longer one or split differently, have the value in an object's "
+        "id or among other people's, have it by position in a task whose code is missing, or "
+        "descend from a tagged job through a unique job. Look at the jobs in the admin, and "
+        "erase this person's with another --argument or a longer --text, or delete them with "
+        "pgjobs_purge. If the rest are other people's, you are done."
     )
 
 

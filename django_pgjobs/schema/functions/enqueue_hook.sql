@@ -15,6 +15,8 @@ LANGUAGE plpgsql AS $$
 DECLARE
     hook job_hooks;
     hook_id bigint;
+    inherited jsonb;
+    tags jsonb;
 BEGIN
     SELECT * INTO hook FROM job_hooks WHERE job_hooks.job_name = ended_name;
     IF NOT FOUND THEN
@@ -34,14 +36,17 @@ BEGIN
         payload_version => least(ended_version, hook.version)
     );
     -- What the request knew, such as the schema of a tenant, holds for the hook too.
-    IF ended_meta ?| ARRAY['data', 'language', 'tenant_key'] THEN
-        UPDATE jobs_active AS job
-        SET meta = (
-            SELECT jsonb_object_agg(given.key, given.value)
-            FROM jsonb_each(ended_meta) AS given
-            WHERE given.key IN ('data', 'language', 'tenant_key')
-        )
-        WHERE job.id = hook_id;
+    SELECT jsonb_object_agg(given.key, given.value)
+    INTO inherited
+    FROM jsonb_each(CASE WHEN jsonb_typeof(ended_meta) = 'object' THEN ended_meta END) AS given
+    WHERE given.key IN ('data', 'language', 'active_zone', 'tenant_key', 'safe_text', 'parent_tags');
+    -- For an erasure. Not as `tags`, because cancelling a job by its tag must not cancel its hook.
+    tags := coalesce(ended_meta -> 'tags', '[]') || coalesce(ended_meta -> 'source_tags', '[]');
+    IF tags <> '[]' THEN
+        inherited := coalesce(inherited, '{}') || jsonb_build_object('source_tags', tags);
+    END IF;
+    IF inherited IS NOT NULL THEN
+        UPDATE jobs_active AS job SET meta = inherited WHERE job.id = hook_id;
     END IF;
     -- For context.parents.
     INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status)

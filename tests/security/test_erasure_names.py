@@ -1,0 +1,76 @@
+"""An erasure finds a name however its apostrophes, hyphens and spaces were typed."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from django.utils.html import escape
+
+from django_pgjobs import JobContext
+from django_pgjobs.administration.access.audit import record
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import Person, erase
+from django_pgjobs.testing import run_jobs
+from tests.app.jobs import echo
+
+pytestmark = pytest.mark.django_db
+
+PLAIN = "Zoë O'Neil-Li"
+TYPED = "Zoë\xa0O\u2019Neil\u2013Li"
+
+
+@pytest.mark.parametrize("given", [PLAIN, TYPED], ids=["plain", "typed"])
+def test_a_text_matches_with_any_marks_in_jobs_and_records(given):
+    names = [PLAIN, TYPED, "ZOË  O\u02bcNeil\u2011Li", escape(PLAIN)]
+    names += [json.dumps(TYPED), repr(TYPED), repr(f'"{PLAIN}"')]
+    for name in names:
+        echo.enqueue(f"Dear {name},")
+        record(None, "pause queue", "email", reason=f"For {name}.")
+
+    done = erase(Person(text=given))
+
+    assert (done.jobs, done.entries, done.uncertain) == (len(names), len(names), [])
+
+
+def test_a_text_matches_with_any_marks_in_output(declare):
+    @declare
+    def greet(context: JobContext) -> None:
+        context.write("Dear Ann\xa0O\u2019Neil,")
+
+    greet.enqueue()
+    run_jobs()
+
+    assert erase(Person(text="Ann O'Neil")).jobs == 1
+
+
+@pytest.mark.parametrize(
+    ("given", "stored", "is_doubtful"),
+    [
+        ("Ann O'Neil", "Ann O\u2019Neill", True),
+        ("Ann\xa0O'Neil", "Joann O\u2019Neil", True),
+        ("Ann Lee", "Mary-Ann\xa0Lee", True),
+        ("Ann Lee", "Mary Ann\nLee Smith", True),
+        ("Mary-Ann Lee", "Mary Ann Lee", True),
+        ("Bob Stone", "Bob, Stone Street", False),
+        ("Bob Stone", "Stone Bob", False),
+        ("10-42", "10 42", False),
+    ],
+)
+def test_a_name_that_may_be_someone_elses_stays(given, stored, is_doubtful):
+    job = echo.enqueue(stored)
+
+    done = erase(Person(text=given))
+
+    assert (done.jobs, done.uncertain) == (0, [f"job {job.id}"] * is_doubtful)
+
+
+def test_an_argument_matches_with_any_marks(declare):
+    @declare
+    def greet(name): ...
+
+    greet.enqueue(TYPED)
+    other = greet.enqueue("Zoë O'Neil Li")
+
+    assert erase(Person(arguments={"name": PLAIN})).jobs == 1
+    assert ActiveJob.objects.get().pk == other.id
