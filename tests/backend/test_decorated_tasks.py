@@ -32,8 +32,8 @@ def with_client(function):
 
 @task()
 @with_order
-def refund(order):
-    return order["id"]
+def refund(purchase):
+    return purchase["id"]
 
 
 @task()

@@ -31,7 +31,7 @@ from ..registry import registry
 from .encryption import ENCRYPTED
 from .protection import names_to_encrypt
 from .task_arguments import TASK_PAYLOAD_KEYS
-from .task_filters import compile_for_tasks, find_tasks
+from .task_filters import compile_for_tasks, find_tasks, refuse_unnamed_tasks
 
 _Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
 
@@ -63,8 +63,10 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
         if get_settings().encryption_keys:
             for name in names:
                 _refuse_if_encrypted(name, conditions, column, compiler)
+        job_names = _job_names_in(conditions)
+        refuse_unnamed_tasks(names, job_names)
         # If the query names Django tasks, look the arguments up inside args and kwargs.
-        if tasks := find_tasks(names, _job_names_in(conditions)):
+        if tasks := find_tasks(names, job_names):
             return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
         return compile_lookup(lookup)
 

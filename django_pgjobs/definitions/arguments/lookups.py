@@ -20,6 +20,7 @@ from decimal import Decimal
 from functools import partial
 from itertools import product
 from typing import Any, Final, TypeAlias
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -50,6 +51,10 @@ _PATHS_TO_DATA: Final = ((), (TYPED,), (TYPED, NOTED, "0"))
 
 #: A Decimal also matches equal ones with up to this many decimal places.
 _MAX_DECIMAL_PLACES: Final = 20
+
+#: The text of an id, exactly as ``str()`` writes it. "007" is a code, not the number 7.
+_INTEGER_TEXT: Final = re.compile("0|-?[1-9][0-9]{0,38}")
+_UUID_TEXT: Final = re.compile("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 _TIMEDELTA: Final = re.compile(r'\{"\$timedelta": \[[-0-9, ]+\]\}')
 
@@ -246,7 +251,13 @@ def _encode(value: Any, name: str) -> Any:
 
 def _equal_values(value: Any) -> Iterator[Any]:
     """Yield equal values that are stored differently, such as 12.5 and 12.50."""
-    if (
+    if (other := _other_form_of_id(value)) is not None:
+        yield other
+    elif type(value) is list and value:
+        others = [_other_form_of_id(member) for member in value]
+        if None not in others:
+            yield others
+    elif (
         isinstance(value, Decimal)
         and value.is_finite()
         and abs(value.adjusted()) < 2 * _MAX_DECIMAL_PLACES
@@ -257,6 +268,15 @@ def _equal_values(value: Any) -> Iterator[Any]:
         local = timezone.get_default_timezone(), timezone.get_current_timezone()
         with suppress(OverflowError):
             yield from (value.astimezone(zone) for zone in (UTC, ZoneInfo("UTC"), *local))
+
+
+def _other_form_of_id(value: Any) -> int | UUID | str | None:
+    """Convert an id between its text, as a request has it, and its type, as a model has it."""
+    if isinstance(value, str):
+        if _INTEGER_TEXT.fullmatch(value):
+            return int(value)
+        return UUID(value) if _UUID_TEXT.fullmatch(value) else None
+    return str(value) if type(value) is int or isinstance(value, UUID) else None
 
 
 def _possible_paths(keys: Sequence[str]) -> list[list[str]]:

@@ -1,6 +1,7 @@
 """Let a filter on ``payload`` read the arguments of the Django tasks that its query names.
 
-Other queries keep their SQL, so an index on an argument still serves them.
+Other queries keep their SQL, so an index on an argument still serves them. One that names no job
+is refused if a task has the argument.
 
 A Django task stores its arguments under ``args`` and ``kwargs``, so ``payload__order_id=7`` would
 find nothing. For the rows of such tasks, the lookup is therefore applied to an SQL expression that
@@ -9,7 +10,7 @@ arranges the arguments by parameter name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -17,6 +18,7 @@ from django.db.models import Func, JSONField
 from django.db.models.expressions import Col
 from django.db.models.sql.compiler import SQLCompiler
 
+from ...exceptions import OperationError
 from ..django_tasks import DjangoTaskDefinition
 from ..registry import registry
 from .codec import TUPLE
@@ -68,6 +70,26 @@ def find_tasks(names: Iterable[str], job_names: Iterable[str]) -> dict[str, tupl
         if isinstance(job, DjangoTaskDefinition):
             tasks[job_name] = tuple(job.task_parameters)
     return tasks
+
+
+def refuse_unnamed_tasks(names: Iterable[str], job_names: Collection[str]) -> None:
+    """Raise OperationError if a filter that names no job would miss a task with these arguments.
+
+    Reading every task instead would keep an index from serving the filter, and would select tasks
+    that its author didn't think of.
+    """
+    wanted = set(names).difference(TASK_PAYLOAD_KEYS)
+    if job_names or not wanted:
+        return
+    for job in registry:
+        if not isinstance(job, DjangoTaskDefinition):
+            continue
+        if missed := wanted.intersection(job.call_signature.parameters):
+            raise OperationError(
+                f"The task {job.name} has the argument {min(missed)!r}, but a filter reads a "
+                "task's arguments only if it names the task. Name the jobs and tasks that you "
+                "mean with of_job(), or with a filter on job_name."
+            )
 
 
 def compile_for_tasks(
