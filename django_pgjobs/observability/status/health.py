@@ -103,6 +103,7 @@ from .site_problems import (
 )
 from .stalls import Stalls, read_stalls, with_stalls
 from .stuck_problems import blocked_problem, failing_problem, missing_job_problem
+from .webhook_problems import WebhookOutage, find_webhook_outage, webhook_outage_problem
 
 __all__ = [
     "DEAD_WITHIN",
@@ -147,6 +148,7 @@ class HealthData:
         clock_stalls: the schedules and jobs that wait because the server's clock was set back.
         occupancy: by late queue, what keeps its jobs from starting.
         has_unchecked_dead: whether so many webhooks to customers died that ``dead`` may lack jobs.
+        webhook_outage: the failures of customers' webhooks, if the fault seems to be the site's.
         crashed_workers: those recently lost with jobs in flight, if that keeps happening.
         holds_fail: whether jobs that an operator has paused or capped on purpose count as late.
     """
@@ -173,6 +175,7 @@ class HealthData:
     clock_stalls: list[ClockStall]
     occupancy: dict[str, Occupancy] = dataclasses.field(default_factory=dict)
     has_unchecked_dead: bool = False
+    webhook_outage: WebhookOutage | None = None
     crashed_workers: list[CrashedWorker] = dataclasses.field(default_factory=list)
     holds_fail: bool = True
 
@@ -251,6 +254,8 @@ class HealthData:
         ]
         if self.has_unchecked_dead:
             problems.append(unchecked_dead_jobs_problem())
+        if self.webhook_outage:
+            problems.append(webhook_outage_problem(self.webhook_outage))
         traced = self._with_stuck_jobs(problems, backlog, queues)
         traced = list(with_overlap_warnings(traced, backlog.overlapping))
         lost = problems_of_losses(self.losses, self.queues, {problem.key for problem in traced})
@@ -373,6 +378,7 @@ def read_health_data(
             held_by_breaker={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
+            webhook_outage=find_webhook_outage(connection, now, backlog.failures, muted),
             refused=read_refused_jobs(connection, now),
             unresponsive=unresponsive,
             crashed_workers=read_repeated_crashes(

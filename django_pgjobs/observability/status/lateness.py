@@ -63,7 +63,7 @@ _STREAK_FOR: Final = timedelta(minutes=1)
 
 #: If the webhook endpoints on this many hosts have gone down since the last successful delivery,
 #: the fault is probably the site's.
-_MANY_HOSTS: Final = 3
+MANY_HOSTS: Final = 3
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -194,10 +194,10 @@ def _find_customer_outages(connection: Executor, breakers: list[BreakerState]) -
         if outbox and outbox._belongs_to_customer(host):  # noqa: SLF001
             down_for[host] = min(breaker.changed_for, down_for.get(host, timedelta.max))
             customer_outage_gates.add(BREAKER + breaker.name)
-    if len(down_for) >= _MANY_HOSTS:
+    if len(down_for) >= MANY_HOSTS:
         # Look for a delivery that has succeeded since the last few hosts went down. The outbox job
         # has a usual run time only if there was one.
-        within = min(sorted(down_for.values())[_MANY_HOSTS - 1], USUAL_WITHIN)
+        within = min(sorted(down_for.values())[MANY_HOSTS - 1], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
     return customer_outage_gates
