@@ -30,6 +30,7 @@ from ..store.gates.admission import DeclaredLimit
 from ..store.gates.hooks import DeclaredHook
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
+from .schedules.day_fields import refuse_ambiguous_days
 from .schedules.declaration import Schedule
 
 _RENAME: Final = "Rename one of them with @job(name=…)."
@@ -154,7 +155,13 @@ class Registry:
         self.version += 1
 
     def add_schedule(self, schedule: Schedule) -> None:
-        """Register ``schedule``. Raise InvalidSchedule if a different one has the same key."""
+        """Register ``schedule``.
+
+        Raises:
+            InvalidSchedule: its days are ambiguous, or a different one has the same key.
+        """
+        if schedule.options.cron:
+            refuse_ambiguous_days(schedule.options.cron)
         existing = self._schedules.get(schedule.key)
         if existing is not None and existing != schedule:
             _reject_double_import(InvalidSchedule, *self._schedule_modules.get(schedule.key, ()))

@@ -35,6 +35,7 @@ from ...definitions.arguments.payloads import decode_payload, decode_stored, enc
 from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.registry import registry
+from ...definitions.schedules.day_fields import refuse_ambiguous_days
 from ...definitions.schedules.declaration import ScheduleOptions, one_at_a_time, stored_expression
 from ...definitions.schedules.intervals import read_interval
 from ...definitions.schedules.timetables import read_timing
@@ -207,6 +208,8 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         expression: str = self.cleaned_data["cron_expression"]
         try:
             expression, self._zone_in_expression = read_timing(expression, None)
+            if expression != self.instance.cron_expression:
+                refuse_ambiguous_days(expression)
         except InvalidSchedule as error:
             raise ValidationError(str(error)) from None
         return expression

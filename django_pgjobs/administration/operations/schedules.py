@@ -22,6 +22,7 @@ from ...definitions.arguments.payloads import encode
 from ...definitions.declarations import apply_declaration
 from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
+from ...definitions.schedules.day_fields import refuse_ambiguous_days
 from ...definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...definitions.schedules.tasks import read_task_schedule_options
@@ -261,6 +262,7 @@ def put_schedule(
         keep_schedule_key(get_settings().database, *schedule.key, schedule.job_name)
         changed = changed_columns(row, columns)
         if is_new or "cron_expression" in changed:
+            refuse_ambiguous_days(columns["cron_expression"])
             warn_of_passed_start(schedule)
         if not is_new and changed:
             CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(encrypted, changed))

@@ -8,6 +8,7 @@ from typing import Final
 
 from ...exceptions import InvalidSchedule
 from ...translation import gettext as _
+from .day_fields import is_either_day_enough
 from .dialects import translate
 from .expressions import read_expression, split_cron_fields, zone_prefix
 from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
@@ -110,8 +111,7 @@ def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
 def _day_warnings(fields: Sequence[str]) -> Iterator[str]:
     """Warn if a line seems to expect that both day fields must match. Either one is enough."""
     _minute, _hour, day, _month, weekday = fields[:5]
-    # Only one day field is restricted, or one of them has a special form such as 15W, 1#1 or L5.
-    if "*" in {day, weekday} or "w" in day or re.search("#|l", weekday):
+    if not is_either_day_enough(day, weekday):
         return
     span = re.fullmatch(r"(\d+)-(\d+)", day)
     if day.startswith("*") or weekday.startswith("*"):
