@@ -11,7 +11,7 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext_lazy
 
-from django_pgjobs import enqueue_batch, enqueue_many, operations
+from django_pgjobs import JobContext, enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import (
@@ -19,7 +19,8 @@ from django_pgjobs.definitions.arguments.encryption import (
     stored_arguments,
     upcast_arguments,
 )
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.definitions.attempts.typed_results import decode_typed, result_data_for_display
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 
@@ -226,3 +227,72 @@ def test_replaced_arguments_are_as_safe_as_the_later_ones(notify, seen, first, l
     run_jobs()
 
     assert types_in(seen) == types_in([later])
+
+
+def test_a_hook_gets_the_safe_text_of_its_job(declare, seen):
+    @declare
+    def apologize(*, value):
+        seen.append(value)
+
+    @declare(on_failure=apologize, max_attempts=1)
+    def notify(*, value, other):
+        raise ValueError
+
+    notify.enqueue(value=[PLAIN, SAFE], other=SAFE)
+    run_jobs(raise_errors=False)
+
+    assert types_in(seen) == types_in([[PLAIN, SAFE]])
+
+
+@pytest.mark.parametrize(
+    "value",
+    [SAFE, {"a": PLAIN, "b": (SAFE, "\x00")}, {"$notes": {"@safe": [0]}, "$value": PLAIN}],
+    ids=["safe", "nested with NUL", "like a note"],
+)
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_each_string_of_a_result_is_read_as_it_was(declare, seen, request, value, is_encrypted):
+    if is_encrypted:
+        request.getfixturevalue("_encrypted")
+
+    @declare
+    def render():
+        return value
+
+    @declare
+    def publish(context: JobContext):
+        seen.append(context.parents[0].result)
+
+    @declare
+    def workflow(context: JobContext, job_id):
+        seen.append(context.wait_for_job("rendered", job_id).result)
+
+    handle = render.enqueue()
+    publish.using(after=handle).enqueue()
+    workflow.enqueue(handle.id)
+    run_jobs()
+
+    assert types_in([get_job(handle.id).result, *seen]) == types_in([value] * 3)
+
+
+def test_pages_and_old_releases_read_a_result_as_plain_text(declare):
+    @declare
+    def render():
+        return SAFE
+
+    render.enqueue()
+    run_jobs()
+
+    stored = CompletedJob.objects.get().result
+    read = [result_data_for_display(stored), decode_typed(stored).data]
+    assert types_in(read) == types_in([PLAIN] * 2)
+
+
+def test_a_result_with_an_object_in_its_annotation_is_plain(declare):
+    @declare
+    def render() -> Notice | str:
+        return SAFE
+
+    render.enqueue()
+    run_jobs()
+
+    assert CompletedJob.objects.get().result == PLAIN

@@ -93,3 +93,20 @@ def test_a_job_that_an_operator_enqueues_does_not_get_their_zone():
         enqueue_job(None, noop, {})
 
     assert ActiveJob.objects.get().meta is None
+
+
+def test_a_hook_has_the_zone_of_its_job(declare):
+    seen = []
+
+    @declare
+    def apologize():
+        seen.append(read_zone())
+
+    @declare(on_failure=apologize, max_attempts=1)
+    def notify():
+        raise ValueError
+
+    enqueue_in(TOKYO, notify)
+    run_jobs(raise_errors=False)
+
+    assert seen == [TOKYO]
