@@ -76,7 +76,7 @@ class PgJobsSettings:
     #: Whether to enforce the quotas set in the admin. While one exists, each enqueue takes
     #: another query.
     quotas: bool = True
-    #: Maximum size of a job's encoded arguments, and of its result.
+    #: Maximum size of a job's encoded arguments. A result may take 1 MB, or this if it is higher.
     max_payload_bytes: int = 64 * 1024
     #: Alias in ``STORAGES`` for arguments above ``MAX_PAYLOAD_BYTES``. None rejects them.
     payload_storage: str | None = None

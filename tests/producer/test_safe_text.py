@@ -20,6 +20,7 @@ from django_pgjobs.definitions.arguments.encryption import (
     upcast_arguments,
 )
 from django_pgjobs.definitions.attempts.typed_results import decode_typed, result_data_for_display
+from django_pgjobs.mail.delivery import send_email
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
@@ -296,3 +297,11 @@ def test_a_result_with_an_object_in_its_annotation_is_plain(declare):
     run_jobs()
 
     assert CompletedJob.objects.get().result == PLAIN
+
+
+def test_an_email_has_no_marks_that_would_outlive_its_content():
+    prepared = send_email.prepare(
+        recipients=["ann@example.com"], senders=[], message_id="1", mailer=None, content=SAFE
+    )
+
+    assert prepared.row.meta is None
