@@ -90,7 +90,7 @@ class PgJobsSettings:
     #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
     require_grants: bool = True
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
-    #: ``"refuse"`` or ``"allow"``.
+    #: ``"refuse"`` or ``"allow"``. With ``"allow"``, completed jobs also keep such arguments.
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
