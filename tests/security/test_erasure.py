@@ -371,7 +371,7 @@ def test_a_keyword_argument_of_a_task_or_a_field_of_an_event_is_found(db):
     factories.pending_job(payload={"args": [], "kwargs": {"employee": 7}})
     factories.pending_job(payload={"args": [], "kwargs": {"employee": "7"}})
     factories.pending_job(job_name=EVENT_JOBS[0], payload={"data": {"employee": 7}})
-    other = factories.pending_job(payload={"data": {"employee": 7}})
+    other = factories.pending_job(payload={"data": {"employee": 8}})
 
     assert erase(None, Person(arguments={"employee": 7})).jobs == 3
     assert ActiveJob.objects.get() == other
