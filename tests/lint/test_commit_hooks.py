@@ -21,6 +21,7 @@ HOOKS = {
     "administration/operations/force_stops.py: force_stop": (
         "The job is stopped, but this process doesn't end its handler's sessions."
     ),
+    "administration/operations/withdrawn_hooks.py: cancel_waiting_hooks": "The signal isn't sent.",
     "celery/broker/bus_channel.py: _after_commit": "A control message or an event isn't sent.",
     "celery/broker/revoking.py: _mark_on_commit": "A worker stores the revocation's result.",
     "celery/broker/waiting.py: note_revoked": "Nothing: the hook only marks the transaction.",
@@ -28,6 +29,7 @@ HOOKS = {
     "celery/lane.py: send": "The job is lost. This is the exception to the rule.",
     "definitions/attempts/transactions.py: open": "Nothing: it sets a flag in this process.",
     "definitions/steps/records.py: _save": "The job's next step resets its attempts.",
+    "mail/repeats.py: remember_on_commit": "A retry queues the mail again.",
     "producer/gates/after_commit.py: unblock_after_commit": "Maintenance unblocks the jobs.",
     "producer/gates/late_members.py: cancel_added_members": "The signal isn't sent.",
     "producer/handles/messages.py: write_message": "Maintenance resumes the job.",

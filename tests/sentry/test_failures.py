@@ -10,17 +10,17 @@ import pytest
 pytest.importorskip("sentry_sdk")
 
 import sentry_sdk
-from sentry_sdk.transport import Transport
 
 from django_pgjobs import get_job
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.sentry import capture_loss
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.sentry.capturing import ACCOUNT, events
+
+__all__ = ["events"]
 
 pytestmark = pytest.mark.django_db
-
-ACCOUNT = "DE89-canary"
 
 #: What starts a transaction, in versions 2 and 3.
 STARTER = (
@@ -32,28 +32,6 @@ STARTER = (
 
 def crash(*args, **options):
     raise RuntimeError("The SDK has failed.")
-
-
-@pytest.fixture
-def events():
-    """Turn Sentry on, and return the list of the events that it sends."""
-    events = []
-
-    class ListTransport(Transport):
-        def capture_envelope(self, envelope):
-            events.extend(filter(None, [envelope.get_event()]))
-
-    client = sentry_sdk.Client(
-        dsn="http://key@sentry.invalid/1",
-        transport=ListTransport,
-        release="test",
-        traces_sample_rate=1.0,
-        default_integrations=False,
-    )
-    sentry_sdk.Scope.get_global_scope().set_client(client)
-    yield events
-    sentry_sdk.Scope.get_global_scope().set_client(None)
-    client.close()
 
 
 def test_a_job_is_enqueued_without_its_trace(events, monkeypatch, caplog):

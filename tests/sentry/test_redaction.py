@@ -14,7 +14,7 @@ from django.core.mail.backends.base import BaseEmailBackend
 
 from django_pgjobs.mail import EmailBackend
 from django_pgjobs.testing import run_jobs
-from tests.sentry.test_failures import ACCOUNT, events
+from tests.sentry.capturing import ACCOUNT, events
 
 __all__ = ["events"]
 

@@ -27,7 +27,7 @@ def describe_locale() -> dict[str, str]:
 
 def _active_zone_name() -> str | None:
     """Return the active time zone's IANA name. A fixed offset has none."""
-    zone = timezone.get_current_timezone()
+    zone: object = timezone.get_current_timezone()
     return "UTC" if zone is UTC else getattr(zone, "key", None)
 
 
