@@ -86,8 +86,9 @@ def test_the_handler_gets_a_password_and_the_history_does_not(declare, calls, op
         lambda text: {"config": {"hosts": [{"X-Api-Key": text, "port": 1}]}},
         lambda text: {"refresh_token": (text, None)},
         lambda text: {"by_id": {7: {"passphrase": text}}},
+        lambda text: {"form": {"new_password1": text, "new_password2": text}},
     ],
-    ids=["camel case", "nested", "tuple", "integer keys"],
+    ids=["camel case", "nested", "tuple", "integer keys", "Django's form"],
 )
 def test_a_secret_is_found_by_its_name_at_any_depth(make, build):
     handle = make().enqueue(**build(SECRET))

@@ -29,16 +29,16 @@ REMOVED: Final = "[removed when the job completed]"
 #: Occurs in JSON that has that placeholder as a whole string.
 REMOVED_MARK: Final = encode(REMOVED)
 
-#: The end of a secret's name, as in ``smtp_password`` and ``clientSecret``.
+#: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and Django's ``password1``.
 _NAME: Final = re.compile(
-    r"(?:pass(?:word|wd|phrase)|secret|(?:api|private|secret|access)[_-]?key"
+    r"(?:pass(?:word[12]?|wd|phrase)|secret|(?:api|private|secret|access)[_-]?key"
     r"|(?:access|api|auth|bearer|refresh|secret)[_-]?token)\Z",
     re.IGNORECASE,
 )
 _LONGEST_NAME: Final = len("refresh_token")
 
 #: The end of a key in JSON that may match ``_NAME``. It starts with a literal, which is fast.
-_END_OF_KEY: Final = re.compile(r'":(?<=(?i:ord|swd|ase|ret|key|ken)":)')
+_END_OF_KEY: Final = re.compile(r'":(?<=(?i:ord|rd1|rd2|swd|ase|ret|key|ken)":)')
 
 #: The tags whose content is part of the value that has the name.
 _CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, TYPED, NOTED})
