@@ -8,7 +8,7 @@
 -- a superseded job aren't: they wait for its successor. As in verdicts, a job that cannot be found has failed.
 --
 -- Returns `position` of each. A row with a `batch_id` counts only if has_failed_member is true of that batch.
--- Index   job_dependencies_pkey, jobs_active_pkey, jobs_active_batch, jobs_completed_pkey
+-- Index   job_dependencies_pkey, jobs_active_pkey, jobs_active_batch
 WITH RECURSIVE needed (position, id) AS (
     SELECT holder.position, parent.id
     FROM unnest((SELECT %(ids)s::bigint[])) WITH ORDINALITY AS holder (id, position)
