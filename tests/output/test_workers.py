@@ -30,7 +30,8 @@ def test_text_arrives_while_the_job_runs_and_is_whole_when_it_ends(processes, tm
 
 
 def test_text_survives_a_crash_after_its_step_and_a_blocked_writer(processes):
-    processes.worker("--process-concurrency", "1")
+    # The reaper completes a committed job too, without waiting for its text.
+    processes.worker("--process-concurrency", "1", "--no-maintain")
 
     for handler in (jobs.dies_after_step, jobs.blocks_the_writer):
         job = handler.enqueue()

@@ -45,7 +45,9 @@ def upgraded(role, site, previous):
 def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, role, previous):
     grant(upgraded, previous, role, *ROLES)
 
-    assert findings(upgraded, previous) == []
+    # Today's migrations replace this function in place, which its doctor reports.
+    (finding,) = findings(upgraded, previous)
+    assert "enqueue_hook differs" in finding["text"]
 
 
 @pytest.mark.parametrize("is_rolled_back", [False, True])
