@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import decimal
-from typing import Any, Final
+from typing import Final
 
-#: Python's own value of each option that decides a result. The flags only record what happened.
-_PYTHON_DEFAULTS: Final[dict[str, Any]] = {
-    "prec": 28,
-    "rounding": decimal.ROUND_HALF_EVEN,
-    "Emin": -999_999,
-    "Emax": 999_999,
-    "capitals": 1,
-    "clamp": 0,
-    "traps": decimal.Context(
-        traps=[decimal.DivisionByZero, decimal.InvalidOperation, decimal.Overflow]
-    ).traps,
-}
+#: The options that decide a result. The flags only record what has happened.
+_OPTIONS: Final = ("prec", "rounding", "Emin", "Emax", "capitals", "clamp", "traps")
+
+#: Python's own value of each.
+_PYTHON_DEFAULTS: Final = decimal.Context(
+    prec=28,
+    rounding=decimal.ROUND_HALF_EVEN,
+    Emin=-999_999,
+    Emax=999_999,
+    capitals=1,
+    clamp=0,
+    traps=[decimal.DivisionByZero, decimal.InvalidOperation, decimal.Overflow],
+)
 
 #: The context of the thread that loaded the project. Not a copy, so that it has later changes.
 _loaded: Final[list[decimal.Context]] = []
@@ -32,7 +33,7 @@ def copy_decimal_context() -> decimal.Context:
     context = (_loaded[0] if _loaded else decimal.DefaultContext).copy()
     context.clear_flags()
     # A project that sets only DefaultContext doesn't reach a thread that already has a context.
-    for name, default in _PYTHON_DEFAULTS.items():
-        if getattr(context, name) == default:
+    for name in _OPTIONS:
+        if getattr(context, name) == getattr(_PYTHON_DEFAULTS, name):
             setattr(context, name, getattr(decimal.DefaultContext, name))
     return context
