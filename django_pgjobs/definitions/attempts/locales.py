@@ -19,16 +19,12 @@ def describe_locale() -> dict[str, str]:
     language = translation.get_language() if settings.USE_I18N else None
     if language is not None and language != settings.LANGUAGE_CODE:
         entries[LANGUAGE] = language
-    zone = _active_zone_name()
-    if zone is not None and zone != settings.TIME_ZONE:
-        entries[ACTIVE_ZONE] = zone
-    return entries
-
-
-def _active_zone_name() -> str | None:
-    """Return the active time zone's IANA name. A fixed offset has none."""
     zone: object = timezone.get_current_timezone()
-    return "UTC" if zone is UTC else getattr(zone, "key", None)
+    # A fixed offset has no IANA name.
+    zone_name = "UTC" if zone is UTC else getattr(zone, "key", None)
+    if zone_name is not None and zone_name != settings.TIME_ZONE:
+        entries[ACTIVE_ZONE] = zone_name
+    return entries
 
 
 @contextmanager
@@ -38,10 +34,8 @@ def override_locale(meta: Mapping[str, Any]) -> Iterator[None]:
         yield
 
 
-def activate_locale(meta: str | None) -> None:
+def activate_locale(meta: str) -> None:
     """Activate the locale in a job's JSON meta for the current context."""
-    if meta is None:
-        return
     if (language := read_meta_entry(meta, LANGUAGE)) is not None:
         translation.activate(language)
     if (zone := read_meta_entry(meta, ACTIVE_ZONE)) is not None:

@@ -159,7 +159,8 @@ class _BaseExecution:
         # A copy, because a handler changes that object in place.
         decimal.setcontext(self._decimal_context.copy())
         # All jobs of a chunk have the same language and time zone: see claim/chunks.py.
-        activate_locale(first.job.meta)
+        if first.job.meta is not None:
+            activate_locale(first.job.meta)
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         """Turn the handler's result or error into the outcome of each attempt that has none."""
