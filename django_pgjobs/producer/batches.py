@@ -20,6 +20,7 @@ from ..store.enqueue import NewJob, find_unfinished
 from ..store.execute import JobId
 from ..store.gates.batches import insert_batch, keep_outsiders
 from ..store.gates.dependencies import Dependency
+from ..store.restarts import read_outgoing
 from .enqueue_requests import EnqueueRequest
 from .enqueueing import enqueue_one
 from .gates.links import check_duplicates_are_members
@@ -109,4 +110,5 @@ def _find_duplicate_id(connection: BaseDatabaseWrapper, job: NewJob) -> JobId | 
     In that case the callback may have to be inserted after all, to run in the duplicate's place.
     """
     holders = find_unfinished(connection, [job])
-    return holders[0].id if holders and not holders[0].may_be_outgoing else None
+    uncertain_ids = [holder.id for holder in holders if holder.may_be_outgoing]
+    return holders[0].id if holders and not read_outgoing(connection, uncertain_ids) else None

@@ -75,7 +75,7 @@ class WrittenJob:
 class IndexedKeyHolder:
     """The job that has the key at ``position`` (from 1) of a call.
 
-    ``may_be_outgoing`` means that it is being cancelled, or is to run in place of a job that is.
+    ``may_be_outgoing`` means that it is being cancelled, or is waiting for other jobs.
     It may then never do the work of a new enqueue.
     """
 

@@ -129,6 +129,7 @@ def test_lookups_need_only_the_partition_of_their_job(old, connection):
         assert "did not succeed" in cursor.fetchone()[1]
         assert run(site, "dependencies/read_parents", {"job_id": child})[0][2] == "dead"
         wait = {"awaited_id": old, "kind": "job", "max_bytes": 1000}
+        wait |= {"large_bytes": 1000, "room_for_large": 1000}
         assert "dead" in run(site, "steps/read_awaited", wait)[0][3]
         cursor.execute("SET LOCAL plan_cache_mode = auto")
         operations.purge([old])
