@@ -16,9 +16,12 @@ from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
+from tests.producer.guards.lookups import production_lookups
 from tests.releases.schemas import revert_to_format_12
 from tests.security.roles import create_role
 from tools.plans import read_functions
+
+__all__ = ["production_lookups"]
 
 pytestmark = pytest.mark.django_db
 
@@ -32,7 +35,7 @@ def query(sql):
         return cursor.fetchall() if cursor.description else None
 
 
-def test_only_the_call_is_planned_again():
+def test_only_the_call_is_planned_again(production_lookups):
     def enqueue(key):
         awake.forget()
         noop.using(group="g", idempotency_key=key).enqueue()
