@@ -29,7 +29,7 @@ REMOVED: Final = "[removed when the job completed]"
 #: Occurs in JSON that has that placeholder as a whole string.
 REMOVED_MARK: Final = encode(REMOVED)
 
-#: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and Django's ``password1``.
+#: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and ``password1``.
 _NAME: Final = re.compile(
     r"(?:pass(?:word[12]?|wd|phrase)|secret|(?:api|private|secret|access)[_-]?key"
     r"|(?:access|api|auth|bearer|refresh|secret)[_-]?token)\Z",
