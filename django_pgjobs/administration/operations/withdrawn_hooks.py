@@ -13,6 +13,7 @@ from django.db import transaction
 
 from ... import signals
 from ...conf import get_connection
+from ...definitions.attempts.errors import class_path
 from ...exceptions import DependencyNotMet
 from ...schema.gate_names import JOB
 from ...states import EndReason
@@ -20,7 +21,7 @@ from ...store.administer import Cause, cancel_jobs
 from ...store.execute import JobId
 from ...store.gates.hooks import withdraw_hooks
 
-_ERROR_CLASS: Final = f"{DependencyNotMet.__module__}.{DependencyNotMet.__qualname__}"
+_ERROR_CLASS: Final = class_path(DependencyNotMet())
 
 
 def cancel_waiting_hooks(redriven_ids: list[JobId]) -> list[str]:
