@@ -7,6 +7,7 @@ interrupt can arrive between the two.
 
 from __future__ import annotations
 
+import gc
 import threading
 from contextlib import contextmanager, suppress
 from itertools import cycle
@@ -159,5 +160,11 @@ def play(handlers, seed):
     for _ in range(handlers):
         kind = random.choice([JobTimeout, Halted])
         source = generate(random, swallows=kind is Halted)
-        faults = Handler(source).interrupt(kind)
+        # Python discards an exception that arrives in a finalizer of other tests' garbage, and
+        # only a Deadline would raise it again.
+        gc.disable()
+        try:
+            faults = Handler(source).interrupt(kind)
+        finally:
+            gc.enable()
         yield [f"After {kind.__name__}, this handler {fault}:\n{source}" for fault in faults]

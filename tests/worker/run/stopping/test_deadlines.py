@@ -47,18 +47,16 @@ class Spinning:
 
 @pytest.fixture
 def spinning_collector():
-    """Have the garbage collector spin when the test calls it, and not whenever Python does."""
+    """Have the garbage collector spin when the test calls it."""
 
     def callback(phase, info):
         spin()
 
-    gc.disable()
     # The timeout could arrive in a destructor of another test's garbage, and wait for the handler.
     gc.collect()
     gc.callbacks.append(callback)
     yield
     gc.callbacks.remove(callback)
-    gc.enable()
 
 
 def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
@@ -68,6 +66,35 @@ def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
 
     with pytest.raises(JobTimeout), Deadline(watch, 0.01):
         handler()
+
+
+BACKING_OFF = """
+class Finalized(int):
+    def __del__(self):
+        seen.append("finalized")
+
+def back_off(sleep):
+    sleep(Finalized(1))
+    seen.append("tried again")
+"""
+
+
+def test_a_library_does_not_go_on_if_a_finalizer_after_its_sleep_loses_the_timeout(watch):
+    library = {"__file__": "/venv/site-packages/library.py", "seen": []}
+    exec(BACKING_OFF, library)  # noqa: S102
+    asleep = threading.Lock()
+    asleep.acquire()
+
+    @contextmanager
+    def waking_afterward(thread_id):
+        yield
+        if asleep.locked():
+            asleep.release()
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.01, around=waking_afterward):
+        library["back_off"](asleep.acquire)
+
+    assert library["seen"] == []
 
 
 def test_a_lost_timeout_leaves_the_code_that_catches_it_alone(watch):
