@@ -21,6 +21,7 @@ from ...administration.operations.limit_keys import (
     stored_key,
 )
 from ...administration.operations.limits import COLUMNS
+from ...administration.typed_keys import read_key_part
 from ...conf import get_connection, get_shards
 from ...definitions.definition import is_text
 from ...definitions.gates.keys import LONGEST, shared_key, split_key
@@ -41,7 +42,6 @@ from ..common.links import admin_url
 from ..common.timeouts import with_timeout
 from .limit_pages import is_in_use, read_key_label
 from .limits import pause_removals, resume_field
-from .typed_keys import read_key_part
 
 _HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
 

@@ -15,6 +15,7 @@ from typing import Final
 from django.db.models import Model, Q
 
 from ...administration.operations.limit_keys import find_limit_declarations
+from ...administration.typed_keys import read_keys
 from ...conf import get_connection
 from ...definitions.gates.limits import Limit
 from ...models import ActiveJob
@@ -23,7 +24,6 @@ from ...parsing import ParseError
 from ...schema.gate_names import LIMIT
 from ...store.gates.overrides import may_override_keys
 from ..common.timeouts import with_timeout
-from .typed_keys import read_keys
 
 #: The most keys that are taken from each table.
 _FOUND_AT_MOST: Final = 100

@@ -9,21 +9,21 @@ from __future__ import annotations
 from types import NoneType
 from typing import Any, get_args, get_origin
 
-from ...definitions.arguments.attributes import COLLECTIONS, has_fields
-from ...definitions.arguments.builders import LenientBuilder
-from ...definitions.arguments.catalogs import classes_in, is_union, underlying_type
-from ...definitions.arguments.objects import message_without_input
-from ...definitions.arguments.payloads import decode_stored
-from ...definitions.arguments.signatures import parameter_annotation
-from ...definitions.arguments.typed_text import read_alternatives, read_json, read_value
-from ...definitions.definition import JobDefinition
-from ...definitions.gates.keys import arguments_key, encoded_argument
-from ...definitions.gates.limits import Limit
-from ...definitions.registry import registry
-from ...exceptions import InvalidPayload, OperationError
-from ...parsing import ParseError, short_repr
-from ...parsing.errors import gettext_noop
-from ...translation import gettext as _
+from ..definitions.arguments.attributes import COLLECTIONS, has_fields
+from ..definitions.arguments.builders import LenientBuilder
+from ..definitions.arguments.catalogs import classes_in, is_union, underlying_type
+from ..definitions.arguments.objects import message_without_input
+from ..definitions.arguments.payloads import decode_stored
+from ..definitions.arguments.signatures import parameter_annotation
+from ..definitions.arguments.typed_text import read_alternatives, read_json, read_value
+from ..definitions.definition import JobDefinition
+from ..definitions.gates.keys import arguments_key, encoded_argument
+from ..definitions.gates.limits import Limit
+from ..definitions.registry import registry
+from ..exceptions import InvalidPayload, OperationError
+from ..parsing import ParseError, short_repr
+from ..parsing.errors import gettext_noop
+from ..translation import gettext as _
 
 
 def read_key_part(limit: Limit, name: str, text: str) -> Any:
