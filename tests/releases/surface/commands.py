@@ -28,6 +28,8 @@ EXAMPLES = {
     "pgjobs_why": ["{job}"],
     "pgjobs_schedules": ["", "--cron @daily", "--diff"],
     "pgjobs_drain": ["host", "host --undo"],
+    "pgjobs_limit": ["api --concurrency 2 --per-period 5"],
+    "pgjobs_breaker": ["probe bank", "close bank", "open bank"],
     "pgjobs_encrypt": ["", "--dry-run"],
     "pgjobs_sweep": [""],
     "pgjobs_environment": [""],

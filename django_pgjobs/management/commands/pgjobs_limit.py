@@ -1,0 +1,103 @@
+"""``manage.py pgjobs_limit``: override a rate limit or concurrency limit."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from typing import Any, Final
+
+from django.core.management.base import CommandError
+
+from ...administration.operations.limit_keys import (
+    find_limit_declarations,
+    override_key,
+    stored_key,
+)
+from ...administration.operations.limits import COLUMNS, override_limit
+from ...administration.typed_keys import read_key_part
+from ...conf import get_connection
+from ...schema.gate_names import gate_label
+from ...shards import ask_each
+from ...store.monitoring.stuck import list_limit_rules
+from ..arguments import add_reason_option, integer, tenant
+from ..interaction import shell_user
+from ..shard_command import DatabaseCommand
+
+#: Written in place of a number, this removes the override.
+_DEFAULT: Final = "default"
+
+
+def _number_or_default(text: str) -> int | str:
+    return _DEFAULT if text.strip().lower() == _DEFAULT else integer(text)
+
+
+class Command(DatabaseCommand):
+    help = "Override a limit's concurrency or rate, for all jobs or for one tenant or key."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("name", help="The limit's name.")
+        for flag, meaning in (
+            ("--concurrency", "How many jobs may run at once."),
+            ("--per-period", "How many jobs may start per declared period."),
+        ):
+            parser.add_argument(
+                flag,
+                type=_number_or_default,
+                metavar="N",
+                help=f"{meaning} 0 pauses the jobs, and '{_DEFAULT}' removes the override.",
+            )
+        parser.add_argument(
+            "--resume", action="store_true", help="End the wait after LimitExhausted."
+        )
+        parser.add_argument("--tenant", type=tenant, help="Only for this tenant.")
+        parser.add_argument(
+            "--key", nargs="+", metavar="VALUE", help="Only for these values of the limit's by."
+        )
+        add_reason_option(parser)
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        name = options["name"]
+        reason = options["reason"]
+        resume = options["resume"]
+        given = {option: options[option] for option in COLUMNS if options[option] is not None}
+        if not (given or resume):
+            raise CommandError("Specify --concurrency, --per-period or --resume.")
+        numbers = {option: None if value == _DEFAULT else value for option, value in given.items()}
+        if options["tenant"] is None and options["key"] is None:
+            subject = name
+            override_limit(shell_user(), name, reason, resume=resume, **numbers)
+        else:
+            key = _read_key(name, options["tenant"], options["key"])
+            subject = f"{name}/{key}"
+            override_key(shell_user(), name, key, reason, resume=resume, **numbers)
+
+        label = gate_label(subject)
+        lines = [f"{label}: {option} is {value}" for option, value in given.items()]
+        if resume:
+            lines.append(f"{label}: resumed")
+        is_paused = _is_paused(subject)
+        self.write({"limit": subject, **numbers, "paused": is_paused}, lines, options)
+        if is_paused and 0 not in numbers.values():
+            self.warn("The jobs are still paused by an override of 0.")
+
+
+def _read_key(name: str, tenant_id: int | None, texts: list[str] | None) -> str:
+    """Return the stored key of a tenant, of typed values of ``by``, or of both."""
+    chosen: dict[str, Any] = {} if tenant_id is None else {"tenant": tenant_id}
+    if texts is None:
+        return stored_key(name, **chosen)
+    declarations = [limit for limit in find_limit_declarations(name) if limit.by]
+    if not declarations:
+        # This raises, and says whether the limit is unknown or has no keys.
+        return stored_key(name, key=texts, **chosen)
+    for limit in declarations:
+        if len(limit.by) == len(texts):
+            typed = zip(limit.by, texts, strict=True)
+            values = tuple(read_key_part(limit, argument, text) for argument, text in typed)
+            return stored_key(name, key=values if len(values) > 1 else values[0], **chosen)
+    raise CommandError(f"--key needs one value for each of: {', '.join(declarations[0].by)}.")
+
+
+def _is_paused(subject: str) -> bool:
+    """Return whether a limit, or one of its keys, lets no job start on some shard."""
+    rules_by_shard = ask_each(lambda: list_limit_rules(get_connection(), [subject]))
+    return any(rule.is_zero for rules in rules_by_shard.values() for rule in rules)
