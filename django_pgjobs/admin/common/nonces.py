@@ -1,12 +1,19 @@
-"""The Content Security Policy nonce for the scripts and stylesheets of our admin pages."""
+"""The random values of a page: the nonce of its Content Security Policy, and its forms' token."""
 
 from __future__ import annotations
 
+from secrets import token_hex
 from typing import Final
 
 import django
 from django.http import HttpRequest
 from django.utils.html import format_html
+from django.utils.safestring import SafeString
+
+#: The field by which ``repeats`` recognizes a form that is posted again.
+TOKEN_FIELD: Final = "pgjobs_token"  # noqa: S105
+
+_CSRF_INPUT: Final = '<input type="hidden" name="csrfmiddlewaretoken"'
 
 #: Before Django 6.1, the admin uses no nonces. Using one there would add it to the site's policy,
 #: and browsers would then ignore the policy's 'unsafe-inline'.
@@ -20,3 +27,10 @@ def nonce_attribute(request: HttpRequest) -> str:
     """Return the ``nonce`` attribute after a space, or nothing if Django's own tags have none."""
     nonce = get_nonce(request) if _ADMIN_HAS_NONCES else None
     return "" if nonce is None else format_html(' nonce="{}"', nonce)
+
+
+def with_form_tokens(html: str) -> SafeString:
+    """Add a new token to the forms in rendered HTML that are sent with POST."""
+    # Without "off", Firefox would restore the old token when the page is opened again.
+    field = f'<input type="hidden" name="{TOKEN_FIELD}" value="{token_hex()}" autocomplete="off">'
+    return SafeString(html.replace(_CSRF_INPUT, field + _CSRF_INPUT))
