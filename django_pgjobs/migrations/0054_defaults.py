@@ -27,6 +27,26 @@ STATE_OPERATIONS = [
         ],
         options={"db_table": "pgjobs_maintenance", "default_permissions": ()},
     ),
+    migrations.CreateModel(
+        name="FormPost",
+        fields=[
+            ("digest", models.TextField(primary_key=True, serialize=False)),
+            ("posted_at", models.DateTimeField()),
+            ("location", models.TextField(null=True)),
+            ("messages", models.JSONField(default=list)),
+        ],
+        options={"db_table": "pgjobs_form_posts", "default_permissions": ()},
+    ),
+    migrations.AddField(
+        model_name="tenantconfig",
+        name="paused_until",
+        field=models.DateTimeField(editable=False, null=True, verbose_name="paused until"),
+    ),
+    migrations.AddField(
+        model_name="tenantconfig",
+        name="cap_after_pause",
+        field=models.IntegerField(editable=False, null=True, verbose_name="cap after the pause"),
+    ),
     migrations.AlterField(
         model_name="tenantconfig",
         name="max_enqueue_per_minute",

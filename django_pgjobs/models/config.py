@@ -68,6 +68,8 @@ class TenantConfig(models.Model):
         default=0,
         help_text=_("From -10 to 10. Each step up doubles the share; each step down halves it."),
     )
+    paused_until = models.DateTimeField(_("paused until"), null=True, editable=False)
+    cap_after_pause = models.IntegerField(_("cap after the pause"), null=True, editable=False)
 
     objects = JobDatabaseManager()
 
@@ -78,6 +80,16 @@ class TenantConfig(models.Model):
 
     def __str__(self) -> str:
         return str(self.tenant_id)
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the tenant is paused, which is stored as a cap of 0."""
+        return self.max_concurrent_jobs == 0
+
+    @property
+    def cap(self) -> int | None:
+        """The cap that applies while the tenant isn't paused."""
+        return self.cap_after_pause if self.is_paused else self.max_concurrent_jobs
 
 
 class Quota(MaintainedModel):

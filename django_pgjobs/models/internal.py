@@ -380,6 +380,16 @@ class MaintenanceState(InternalModel):
         db_table = "pgjobs_maintenance"
 
 
+class FormPost(InternalModel):
+    digest = models.TextField(primary_key=True)
+    posted_at = models.DateTimeField()
+    location = models.TextField(null=True)  # noqa: DJ001
+    messages = models.JSONField(default=list)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_form_posts"
+
+
 class OutputPiece(InternalModel):
     pk = models.CompositePrimaryKey("job_id", "claim", "number")
     job_id = models.BigIntegerField()

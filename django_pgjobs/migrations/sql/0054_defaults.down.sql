@@ -1,4 +1,8 @@
 -- Reverses 0054_defaults. Expiries stay cleared, which changes nothing for a site that didn't apply them.
 
+DROP TABLE pgjobs_form_posts;
+DROP TRIGGER tenant_config_edited ON tenant_config;
+DROP FUNCTION pgjobs_tenant_edited();
+ALTER TABLE tenant_config DROP COLUMN paused_until, DROP COLUMN cap_after_pause;
 DROP TABLE pgjobs_maintenance;
 DROP TABLE pgjobs_origin;

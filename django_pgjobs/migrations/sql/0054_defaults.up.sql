@@ -1,6 +1,6 @@
--- 0054_defaults: what the defaults of 0.15 need. Two new tables, and no lost retry.
+-- 0054_defaults: what the defaults of 0.15 need. New tables, and no lost retry.
 --
--- Locks: no existing table, only the rows of the jobs that it changes.
+-- Locks: the rows of the jobs that it changes, and ACCESS EXCLUSIVE on tenant_config, for milliseconds.
 
 -- Which database the jobs run in, so that a copy can be recognized.
 CREATE TABLE pgjobs_origin (
@@ -43,6 +43,32 @@ BEGIN
 END
 $$;
 
+-- The forms that were posted in the admin, so that a repeat doesn't act again.
+CREATE TABLE pgjobs_form_posts (
+    digest     text        NOT NULL,
+    posted_at  timestamptz NOT NULL,
+    location   text,
+    messages   jsonb       NOT NULL DEFAULT '[]',
+
+    CONSTRAINT pgjobs_form_posts_pkey PRIMARY KEY (digest)
+);
+
+-- The admin must keep working. So a role that may write the audit log may write this too.
+DO $$
+DECLARE
+    role_name text;
+BEGIN
+    FOR role_name IN
+        SELECT coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC')
+        FROM pg_class
+        CROSS JOIN aclexplode(pg_class.relacl) AS given
+        WHERE pg_class.oid = 'admin_audit_log'::regclass AND given.privilege_type = 'INSERT'
+    LOOP
+        EXECUTE 'GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_form_posts TO ' || role_name;
+    END LOOP;
+END
+$$;
+
 -- Up to 0.14, a site without DEFAULTS applied expires_at only until a job's first start. Such a site's declarations
 -- have no queue. Its started jobs lose their expiry if is_late_retry would cancel them, now or later.
 UPDATE jobs_active AS job
@@ -66,3 +92,26 @@ WHERE job.expires_at IS NOT NULL
                 FROM pgjobs_last_ending(job.id, job.generation, job.claims - (job.status = 'running')::integer) AS latest
             )
     END;
+
+-- A tenant's pause. This comes last, because claims wait for its lock until the migration commits.
+ALTER TABLE tenant_config
+    ADD COLUMN paused_until timestamptz,
+    ADD COLUMN cap_after_pause integer,
+    ADD CONSTRAINT tenant_config_cap_after_pause CHECK (cap_after_pause > 0);
+
+-- Trigger: keeps a tenant's cap when any writer pauses it with a cap of 0, and forgets the pause when that cap is lifted.
+CREATE FUNCTION pgjobs_tenant_edited() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF NEW.max_concurrent_jobs = 0 THEN
+        NEW.cap_after_pause := OLD.max_concurrent_jobs;
+    ELSE
+        NEW.cap_after_pause := NULL;
+        NEW.paused_until := NULL;
+    END IF;
+    RETURN NEW;
+END
+$$;
+
+CREATE TRIGGER tenant_config_edited BEFORE UPDATE ON tenant_config
+    FOR EACH ROW WHEN (NEW.max_concurrent_jobs IS DISTINCT FROM 0 OR OLD.max_concurrent_jobs IS DISTINCT FROM 0)
+    EXECUTE FUNCTION pgjobs_tenant_edited();

@@ -80,6 +80,20 @@ CREATE TABLE bulk_acts (
 
 CREATE INDEX bulk_acts_unfinished ON bulk_acts (id) WHERE ended_at IS NULL;
 
+-- The forms that were posted in the admin, so that a repeat doesn't act again.
+--
+-- Written by the admin. Each post deletes the rows that are more than a day old.
+CREATE TABLE pgjobs_form_posts (
+    -- A hash of the form's random token, the user, the URL and the values.
+    digest     text        NOT NULL,
+    posted_at  timestamptz NOT NULL,
+    -- The page that the post has redirected to, and its messages. Null until the post has been answered.
+    location   text,
+    messages   jsonb       NOT NULL DEFAULT '[]',
+
+    CONSTRAINT pgjobs_form_posts_pkey PRIMARY KEY (digest)
+);
+
 -- Error groups that are not reported as problems.
 --
 -- Written by operators. A row applies in its `release`, until more than ten times `jobs` die of the error in a day.

@@ -48,21 +48,31 @@ CREATE TABLE pgjobs_job_pauses (
 
 -- Each tenant's weight, concurrency cap and enqueue quota.
 --
--- Written by operators. See docs/internals/claiming.md.
+-- Written by operators and maintenance. See docs/internals/claiming.md.
 CREATE TABLE tenant_config (
     tenant_id               bigint   NOT NULL,
+    -- With 0, the tenant is paused.
     max_concurrent_jobs     integer,
     -- The tenant's fair-share weight, which doubles with each step of priority_boost.
     quota_weight            integer  NOT NULL DEFAULT 10,
     priority_boost          smallint NOT NULL DEFAULT 0,
     max_enqueue_per_minute  integer,
+    -- When maintenance resumes the tenant; null for never.
+    paused_until            timestamptz,
+    -- What max_concurrent_jobs becomes when the tenant is resumed.
+    cap_after_pause         integer,
 
     CONSTRAINT tenant_config_pkey PRIMARY KEY (tenant_id),
+    CONSTRAINT tenant_config_cap_after_pause CHECK (cap_after_pause > 0),
     CONSTRAINT tenant_config_max_concurrent_jobs CHECK (max_concurrent_jobs >= 0),
     CONSTRAINT tenant_config_quota_weight CHECK (quota_weight BETWEEN 1 AND 1000),
     CONSTRAINT tenant_config_priority_boost CHECK (priority_boost BETWEEN -10 AND 10),
     CONSTRAINT tenant_config_max_enqueue_per_minute CHECK (max_enqueue_per_minute >= 0)
 );
+
+CREATE TRIGGER tenant_config_edited BEFORE UPDATE ON tenant_config
+    FOR EACH ROW WHEN (NEW.max_concurrent_jobs IS DISTINCT FROM 0 OR OLD.max_concurrent_jobs IS DISTINCT FROM 0)
+    EXECUTE FUNCTION pgjobs_tenant_edited();
 
 CREATE CONSTRAINT TRIGGER tenant_config_cap_lowered AFTER UPDATE ON tenant_config
     DEFERRABLE INITIALLY DEFERRED FOR EACH ROW WHEN (NEW.max_concurrent_jobs < OLD.max_concurrent_jobs)
