@@ -5,12 +5,16 @@ from __future__ import annotations
 from uuid import UUID
 
 import pytest
+from django.db import connection
+from django.db.models import F, Q
 
+from django_pgjobs.definitions.arguments.payloads import ERASED
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import cancel
 from tests.app.jobs import collect
-from tests.backend.shop_tasks import nudge
+from tests.app.tasks import echo
+from tests.backend.shop_tasks import export, nudge
 
 pytestmark = pytest.mark.django_db
 
@@ -70,3 +74,131 @@ def test_a_filter_that_names_a_job_leaves_the_tasks():
     cancel(ActiveJob.objects.of_job(collect).filter(payload__order_id=7))
 
     assert ActiveJob.objects.get().job_name == nudge.module_path
+
+
+def ids(jobs):
+    return set(jobs.values_list("pk", flat=True))
+
+
+@pytest.fixture
+def report(declare):
+    @declare(name="tests.report", former_names=["tests.old_report"])
+    def report(reader, layout="csv", ledger=TOKEN, columns=...): ...
+
+    return report
+
+
+@pytest.mark.parametrize(
+    "lookup",
+    [
+        {"payload__layout": "csv"},
+        {"payload__layout__in": ["csv", "tsv"]},
+        {"payload__layout__startswith": "c"},
+        {"payload__layout__lt": "d"},
+        {"payload__contains": {"layout": "csv"}},
+        {"payload__contains": {"reader": 1, "layout": "csv", "ledger": TOKEN}},
+        {"payload": {"reader": 1, "layout": "csv"}},
+    ],
+    ids=repr,
+)
+def test_an_argument_that_was_left_out_has_its_default(report, lookup):
+    wanted = {report.enqueue(1).id}
+    ActiveJob.objects.update(job_name="tests.old_report")
+    wanted |= {report.enqueue(1).id, report.enqueue(1, "csv").id}
+    other = report.enqueue(1, "pdf").id
+    collect.enqueue(reader=1)
+
+    assert ids(ActiveJob.objects.filter(**lookup)) == wanted
+    assert ids(ActiveJob.objects.of_job(report).filter(**lookup)) == wanted
+    assert ids(ActiveJob.objects.of_job(report).exclude(**lookup)) == {other}
+
+
+def test_a_default_that_differs_is_kept_by_exclude(report):
+    job = report.enqueue(1)
+
+    for lookup in (
+        {"payload__layout": "pdf"},
+        {"payload__columns": None},
+        {"payload": {"layout": "csv"}},
+    ):
+        assert ids(ActiveJob.objects.filter(**lookup)) == set()
+        assert ids(ActiveJob.objects.exclude(**lookup)) == {job.id}
+
+
+def test_a_default_is_compared_with_another_argument(report):
+    job = report.enqueue("csv")
+    report.enqueue("pdf")
+
+    assert ids(ActiveJob.objects.filter(payload__layout=F("payload__reader"))) == {job.id}
+
+
+def test_a_task_has_its_defaults_too():
+    wanted = {int(export.enqueue(1).id), int(export.enqueue(1, "csv").id)}
+    other = int(export.enqueue(1, kind="pdf").id)
+
+    assert ids(ActiveJob.objects.of_job(export).filter(payload__kind="csv")) == wanted
+    assert ids(ActiveJob.objects.of_job(export).exclude(payload__kind="csv")) == {other}
+
+
+def test_an_erased_job_has_no_defaults(report):
+    report.enqueue(1, "pdf")
+    export.enqueue(1, "pdf")
+    cancel(ActiveJob.objects.all())
+    CompletedJob.objects.update(payload={ERASED: True})
+
+    assert not CompletedJob.objects.of_job(report).filter(payload__layout="csv").exists()
+    assert not CompletedJob.objects.of_job(export).filter(payload__kind="csv").exists()
+
+
+@pytest.mark.parametrize(
+    ("index", "lookup"),
+    [
+        ("((payload -> 'layout'))", {"payload__layout": "pdf"}),
+        ("USING gin (payload)", {"payload__contains": {"layout": "pdf", "ledger": TOKEN}}),
+    ],
+)
+def test_an_index_serves_a_filter_for_another_value_than_the_default(report, index, lookup):
+    with connection.cursor() as cursor:
+        cursor.execute(f"CREATE INDEX by_layout ON jobs_active {index}")
+        cursor.execute("SET LOCAL enable_seqscan = off")
+
+    assert "by_layout" in ActiveJob.objects.filter(**lookup).order_by().explain()
+
+
+def test_a_filter_that_names_no_job_is_refused_if_a_task_got_the_keyword():
+    job = collect.enqueue(parcel=7)
+    echo.enqueue(letter=7)
+
+    assert ids(ActiveJob.objects.filter(payload__parcel=7)) == {job.id}
+    with pytest.raises(OperationError, match="letter"):
+        ids(ActiveJob.objects.filter(payload__letter=7))
+
+
+def test_an_argument_that_only_upcast_can_supply_is_refused(declare):
+    @declare(payload_version=2, upcast=lambda old, _version: {"doc": old.pop("document"), **old})
+    def split(doc=None, page=1): ...
+
+    old = split.enqueue()
+    ActiveJob.objects.update(payload={"document": 7, "page": 2}, payload_version=1)
+    new = split.enqueue(7)
+    jobs = ActiveJob.objects.of_job(split)
+
+    with pytest.raises(OperationError, match="payload_version"):
+        ids(jobs.filter(payload__doc=7))
+    assert ids(jobs.filter(payload__page=2)) == {old.id}
+    either = Q(payload_version=2, payload__doc=7) | Q(payload__document=7)
+    assert ids(jobs.filter(either)) == {old.id, new.id}
+
+
+def test_an_argument_in_a_file_is_refused(report, settings):
+    memory = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
+    settings.STORAGES = {**settings.STORAGES, "jobs": memory}
+    settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs", "MAX_PAYLOAD_BYTES": 1000}
+    job = report.enqueue(1, columns=list(range(1000)))
+    export.enqueue(1, rows=list(range(1000)))
+
+    assert ids(ActiveJob.objects.of_job(report).filter(payload__reader=1)) == {job.id}
+    with pytest.raises(OperationError, match="file"):
+        ids(ActiveJob.objects.of_job(report).filter(payload__columns__contains=[7]))
+    with pytest.raises(OperationError, match="file"):
+        ids(ActiveJob.objects.of_job(export).filter(payload__rows__contains=[7]))

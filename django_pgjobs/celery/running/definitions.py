@@ -20,7 +20,7 @@ from celery.utils.time import rate
 
 from ...administration.privacy.erased_tasks import SETTLE
 from ...administration.privacy.unreached import RESULT_BACKEND
-from ...definitions.arguments.task_arguments import PARAMETERS, positional_names
+from ...definitions.arguments.task_arguments import PARAMETERS, TASK_FUNCTION, positional_names
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
@@ -116,6 +116,7 @@ def build_definition(
 
     # Tell the code that doesn't import Celery about the task, through attributes of the handler.
     vars(run)[PARAMETERS] = cache(partial(_positional_parameters, task))
+    vars(run)[TASK_FUNCTION] = task.run
     vars(run)[RESULT_BACKEND] = lambda: task.app.backend_cls or task.app.conf.result_backend
     vars(run)[TIME_LIMIT] = task.time_limit or task.soft_time_limit
     # Celery retries a task's own errors itself. The job retries only what a broker would deliver

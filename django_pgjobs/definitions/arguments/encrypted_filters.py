@@ -18,7 +18,7 @@ from functools import wraps
 from typing import Any, TypeAlias
 
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.models import Lookup, Q
+from django.db.models import Lookup, Q, QuerySet
 from django.db.models.expressions import Col
 from django.db.models.fields.json import KeyTransform
 from django.db.models.sql.compiler import SQLCompiler
@@ -27,19 +27,29 @@ from django.db.models.sql.where import AND, WhereNode
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ..definition import JobDefinition
+from ..django_tasks import DjangoTaskDefinition
 from ..registry import registry
+from .default_filters import compile_with_defaults
 from .encryption import ENCRYPTED
+from .files import FILE
 from .protection import names_to_encrypt
 from .task_arguments import TASK_PAYLOAD_KEYS
-from .task_filters import compile_for_tasks, find_tasks, refuse_unnamed_tasks
+from .task_filters import compile_for_tasks, find_jobs, find_tasks
+from .unreadable_filters import (
+    having_placeholder,
+    refuse_celery_tasks,
+    refuse_files,
+    refuse_older_versions,
+    refuse_unnamed_tasks,
+)
 
 _Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
 
 
 def reads_arguments(as_postgresql: _Compile) -> _Compile:
-    """Decorate the method that compiles a lookup, so that it handles two special kinds of jobs.
+    """Decorate the method that compiles a lookup, so that it misses no job silently.
 
-    It refuses to compare an argument that is encrypted, and finds the arguments of tasks.
+    It finds defaults and the arguments of tasks, and refuses an argument that SQL can't read.
     """
 
     @wraps(as_postgresql)
@@ -60,17 +70,49 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
             for condition in _conditions_on_rows(lookup, compiler.query.where)
             if _compares_other_column(condition, column)
         ]
-        if get_settings().encryption_keys:
-            for name in names:
-                _refuse_if_encrypted(name, conditions, column, compiler)
         job_names = _job_names_in(conditions)
-        refuse_unnamed_tasks(names, job_names)
+        jobs = find_jobs(job_names) if job_names else _find_jobs_with(names)
+        rows = _select_rows(column.target.model, conditions, compiler)
+        for name in names:
+            _refuse_if_unreadable(name, job_names, jobs, rows)
         # If the query names Django tasks, look the arguments up inside args and kwargs.
-        if tasks := find_tasks(names, job_names):
-            return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
-        return compile_lookup(lookup)
+        tasks = find_tasks(names, job_names)
+        others = {job_name: job for job_name, job in jobs.items() if job_name not in tasks}
+        sql, params = compile_with_defaults(
+            compile_lookup, lookup, column, names, others, compiler=compiler
+        )
+        if not tasks:
+            return sql, tuple(params)
+        cases, own_params = compile_for_tasks(
+            compile_lookup, lookup, column, names, tasks, compiler=compiler
+        )
+        return f"CASE {cases} ELSE {sql} END", (*own_params, *params)
 
     return guarded
+
+
+def _refuse_if_unreadable(
+    name: str, job_names: set[str], jobs: Mapping[str, JobDefinition], rows: QuerySet[Any]
+) -> None:
+    """Raise OperationError if SQL can't read the argument ``name`` in some jobs of the query."""
+    if not job_names:
+        refuse_unnamed_tasks(name, rows)
+    refuse_celery_tasks(name, jobs)
+    if get_settings().encryption_keys:
+        _refuse_if_encrypted(name, job_names, rows)
+    refuse_files(name, jobs, rows)
+    refuse_older_versions(name, jobs, rows)
+
+
+def _find_jobs_with(names: list[str]) -> dict[str, JobDefinition]:
+    """Return the jobs that store any of these arguments by name, under each of their names."""
+    return {
+        job_name: job
+        for job in registry
+        if not (job.is_foreign or isinstance(job, DjangoTaskDefinition))
+        and job.signature.parameters.keys() & names
+        for job_name in job.names
+    }
 
 
 def _null_if_encrypted(sql: str, params: Any, column: tuple[str, Any], names: list[str]) -> Any:
@@ -93,7 +135,7 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
     while isinstance(column, KeyTransform):
         keys.insert(0, column.key_name)
         column = column.lhs
-    if ENCRYPTED in keys or ENCRYPTED in repr(lookup.rhs):
+    if any(tag in keys or tag in repr(lookup.rhs) for tag in (ENCRYPTED, FILE)):
         # The caller has spelled out the stored form.
         return column, []
     if not keys and isinstance(lookup.rhs, Mapping):
@@ -101,17 +143,13 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
     return column, keys[:1]
 
 
-def _refuse_if_encrypted(
-    name: str, conditions: list[Any], column: Any, compiler: SQLCompiler
-) -> None:
+def _refuse_if_encrypted(name: str, job_names: set[str], rows: QuerySet[Any]) -> None:
     """Raise OperationError if the argument ``name`` is encrypted in jobs of the query.
 
     It is if a declaration or ``ENCRYPT`` says so, or if such jobs were stored encrypted earlier.
     """
-    job_names = _job_names_in(conditions)
     tasks = find_tasks([name], job_names)
     stored_names = [name, *TASK_PAYLOAD_KEYS] if tasks else [name]
-    model = column.target.model
     if tasks and get_settings().encrypt:
         raise OperationError(
             f"ENCRYPT covers all arguments of the task {min(tasks)}, so a filter can't read "
@@ -123,9 +161,10 @@ def _refuse_if_encrypted(
             "secret arguments in encrypt=[…], or declare unique_by and use find(). If the "
             "filter is meant for another job, name that with of_job()."
         )
-    if job_names and any(
-        _has_encrypted_rows(stored_name, model, conditions, compiler)
-        for stored_name in stored_names
+    # Look for jobs that an earlier declaration encrypted. The history is too large.
+    may_search = job_names and rows.model._meta.db_table != "jobs_completed"
+    if may_search and any(
+        having_placeholder(rows, key, ENCRYPTED).exists() for key in stored_names
     ):
         raise OperationError(
             f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
@@ -190,17 +229,11 @@ def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None
     return next(encrypting, None)
 
 
-def _has_encrypted_rows(
-    name: str, model: Any, conditions: list[Any], compiler: SQLCompiler
-) -> bool:
-    """Look for active jobs that an earlier declaration encrypted. The history is too large."""
-    if model._meta.db_table == "jobs_completed":
-        return False
+def _select_rows(model: Any, conditions: list[Any], compiler: SQLCompiler) -> QuerySet[Any]:
+    """Return the rows that meet the conditions, without reading them yet."""
     filters = [
         Q((f"{condition.lhs.target.name}__{condition.lookup_name}", condition.rhs))
         for condition in conditions
     ]
-    rows = model.objects.using(compiler.connection.alias).filter(*filters)
-    rows = rows.alias(argument=KeyTransform(name, "payload"))
-    # Written as a range, which an index on the argument can serve. Arrays sort before objects.
-    return bool(rows.filter(argument__gt={ENCRYPTED: []}, argument__lt={ENCRYPTED: {}}).exists())
+    rows: QuerySet[Any] = model.objects.using(compiler.connection.alias).filter(*filters)
+    return rows

@@ -40,10 +40,10 @@ from ...store.installation import ROUTE_DIGITS, Installation, read_installation
 from ..definition import JobDefinition
 from .payloads import encode
 
-_FILE: Final = "$file"
+FILE: Final = "$file"
 
 #: Occurs in every payload that refers to a file, and rarely in any other.
-FILE_MARK: Final = f'"{_FILE}"'
+FILE_MARK: Final = f'"{FILE}"'
 
 _FOLDER: Final = "pgjobs"
 
@@ -94,7 +94,7 @@ def offload(payload: str, definition: JobDefinition) -> str:
 
 def write_files(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
     """Write the named arguments to new files, and replace them with references."""
-    references = {name: {_FILE: list(_write(arguments[name]))} for name in names}
+    references = {name: {FILE: list(_write(arguments[name]))} for name in names}
     return {**arguments, **references}
 
 
@@ -136,7 +136,7 @@ def referenced_files(arguments: Any) -> dict[str, PayloadFile]:
         # A dict with more keys is the caller's own data: see payloads.py.
         if not isinstance(value, dict) or len(value) != 1:
             continue
-        match value.get(_FILE):
+        match value.get(FILE):
             case [str(name), int(size), str(digest)] if _FILE_NAME.fullmatch(name):
                 files[argument] = PayloadFile(name, size, digest)
     return files

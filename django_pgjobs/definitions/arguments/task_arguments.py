@@ -14,13 +14,21 @@ TASK_PAYLOAD_KEYS: Final = (ARGS, KWARGS)
 #: An attribute of a Celery task's handler: a function that returns ``positional_names``.
 PARAMETERS: Final = "task_parameters"
 
+#: Another attribute of that handler: the task's own function.
+TASK_FUNCTION: Final = "task_function"
 
-def positional_names(function: Callable[..., Any]) -> list[str]:
-    """Return the names of a function's positional parameters, or none if it has no signature."""
+
+def read_parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
+    """Return a function's parameters, or none if it has no signature."""
     try:
-        parameters = inspect.signature(function).parameters.values()
+        return list(inspect.signature(function).parameters.values())
     except (NameError, TypeError, ValueError):
         return []
+
+
+def positional_names(function: Callable[..., Any]) -> list[str]:
+    """Return the names of a function's positional parameters."""
+    parameters = read_parameters(function)
     return [
         parameter.name for parameter in parameters if parameter.kind < parameter.VAR_POSITIONAL
     ]

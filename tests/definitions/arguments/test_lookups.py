@@ -43,7 +43,7 @@ def test_a_stored_form_matches_only_itself(remind):
     uuid, text, seven, zeros, null = (
         remind.enqueue(value).id for value in (ORDER, str(ORDER), 7, "007", None)
     )
-    remind.enqueue(other=7)
+    factories.pending_job(payload={"other": 7})
     stored = {"$uuid": str(ORDER)}
 
     assert found(payload__value=stored) == {uuid}
@@ -61,7 +61,7 @@ def test_a_stored_form_matches_only_itself(remind):
 
 def test_exclude_and_expressions_work_as_on_any_json_field(remind):
     same, different = remind.enqueue(7, 7).id, remind.enqueue(8, 7).id
-    missing = remind.enqueue().id
+    missing = factories.pending_job(payload={}).pk
     jobs = ActiveJob.objects.values_list("pk", flat=True)
 
     assert set(jobs.exclude(payload__value=7)) == {different}
