@@ -14,7 +14,7 @@ from typing import Any, Final
 DATA: Final = "data"
 #: The language that was active when the job was enqueued.
 LANGUAGE: Final = "language"
-#: The time zone that was active when the job was enqueued.
+#: The time zone that was active when the job was enqueued: its name, or [seconds, label] if fixed.
 ACTIVE_ZONE: Final = "active_zone"
 #: The job's tags.
 TAGS: Final = "tags"
@@ -45,6 +45,8 @@ TIMEZONE: Final = "timezone"
 MISSED: Final = "missed"
 #: The id of its schedule, if the runs of that schedule must not overlap.
 EXCLUSIVE: Final = "exclusive"
+#: The run of a schedule that has led to it: the database, the tenant, the schedule and the time.
+SOURCE_RUN: Final = "source_run"
 #: The claim after which this run of a schedule, or this job with a key, got the default backoff.
 DEFAULT_BACKOFF: Final = "default_backoff"
 #: The seconds that were left of that backoff, if a scheduled time has interrupted it.
