@@ -16,6 +16,13 @@ from .base import ExtraPagesAdmin, ReadOnlyAdmin
 from .links import admin_url
 
 
+def redirect_from_missing(page: ExtraPagesAdmin, request: HttpRequest, key: str) -> HttpResponse:
+    """Lead to the list, and say that a row is gone. One that the user may not see is gone too."""
+    name = f"{capfirst(page.opts.verbose_name)} {views.markup.shorten(key)}"
+    page.message_user(request, _("%(name)s no longer exists.") % {"name": name}, messages.WARNING)
+    return HttpResponseRedirect(admin_url(request, page.opts.model_name))
+
+
 class ListPage(ExtraPagesAdmin):
     """A list with its own template. Admin actions are posted to it as usual."""
 
@@ -61,11 +68,7 @@ class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
             raise PermissionDenied
         row = self.get_object(request, unquote(object_id))
         if row is None:
-            text = _("%(name)s no longer exists.") % {
-                "name": views.markup.shorten(unquote(object_id))
-            }
-            self.message_user(request, text, messages.WARNING)
-            return HttpResponseRedirect(admin_url(request, self.opts.model_name))
+            return redirect_from_missing(self, request, unquote(object_id))
         if not self.has_view_permission(request, row):
             raise PermissionDenied
         context = self.read_row(request, row) | (extra_context or {})

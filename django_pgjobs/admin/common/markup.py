@@ -54,14 +54,22 @@ def distance(instant: datetime | None) -> str:
     return time_with_tooltip(instant, duration(abs(_aware(timezone.now()) - _aware(instant))))
 
 
+def is_future(instant: datetime | None) -> bool:
+    """Return whether a time is still ahead, so that its ``distance`` is a countdown."""
+    return instant is not None and _aware(instant) > _aware(timezone.now())
+
+
 def clock(instant: datetime | None) -> str:
-    """Format a datetime as a time if it's today or within 12 hours, and otherwise as a date."""
+    """Format a time, with its date unless it's today or within 12 hours, and any other year."""
     if instant is None:
         return NONE
     local = _local(instant)
     now = _local(timezone.now())
-    is_today = abs(now - local) < timedelta(hours=12) or local.date() == now.date()
-    return time_with_tooltip(instant, date_format(local, "H:i" if is_today else "j M"))
+    if abs(now - local) < timedelta(hours=12) or local.date() == now.date():
+        pattern = "H:i"
+    else:
+        pattern = "j M H:i" if local.year == now.year else "j M Y H:i"
+    return time_with_tooltip(instant, date_format(local, pattern))
 
 
 def exact(instant: datetime | None) -> str:

@@ -20,7 +20,7 @@ from ..overview.page import overview
 from . import markup
 from .base import may_see_payloads
 from .links import admin_url, overview_url, without_dead_links, without_forbidden_links
-from .nonces import nonce_attribute
+from .nonces import nonce_attribute, with_form_tokens
 from .shards import shard_links
 from .tabs import tenant_url, visible_tabs
 from .tenancy import shows_tenants
@@ -35,6 +35,7 @@ register.filter("distance", markup.distance)
 register.filter("duration", duration)
 register.filter("exact", markup.exact)
 register.filter("figure", markup.figure)
+register.filter("is_future", markup.is_future)
 register.filter("job_name", markup.job_name)
 register.filter("nonce_attribute", nonce_attribute)
 register.filter("reason_to_stop", reason_to_stop)
@@ -42,6 +43,7 @@ register.filter("sentence", describe_entry)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
 register.filter("tenant_label", format_tenant)
+register.filter("with_form_tokens", with_form_tokens)
 register.filter("with_labels", replace_hashed_ids)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
