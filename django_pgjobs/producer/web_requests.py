@@ -1,6 +1,7 @@
-"""Note which jobs a web request has enqueued.
+"""Note which jobs a web request has enqueued, and which it has found unfinished.
 
-A page that shows such a job must not be reloaded automatically, which would enqueue it again.
+A page that shows a job that it has enqueued must not be reloaded automatically, which would
+enqueue it again. A page whose job has finished while it was being built is already out of date.
 """
 
 from __future__ import annotations
@@ -25,12 +26,14 @@ class RequestRecord:
     Attributes:
         environ_or_scope: from WSGI or ASGI. It is kept so that no other object gets its ``id()``.
         batch_ids: the batches to which it has added jobs.
+        unfinished_ids: the jobs and batches that it has read as unfinished.
         shows_own_job: a template tag has rendered one of these jobs or batches.
     """
 
     environ_or_scope: object = field(default=None, repr=False)
     job_ids: set[int] = field(default_factory=set)
     batch_ids: set[int | None] = field(default_factory=set)
+    unfinished_ids: set[int] = field(default_factory=set)
     shows_own_job: bool = False
 
     def has_enqueued(self, shown_id: int, *, is_batch: bool) -> bool:
@@ -62,6 +65,13 @@ def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -
     if record is not None and len(record.job_ids) < _MAX_JOBS:
         record.job_ids.update(job_ids)
         record.batch_ids.update(batch_ids)
+
+
+def note_unfinished(job_or_batch_id: int) -> None:
+    """Record that the request that this thread is serving, if any, has read unfinished work."""
+    record = getattr(_thread, "record", None)
+    if record is not None and len(record.unfinished_ids) < _MAX_JOBS:
+        record.unfinished_ids.add(job_or_batch_id)
 
 
 def find_request_record(request: object) -> RequestRecord:

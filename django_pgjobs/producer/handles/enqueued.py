@@ -33,6 +33,7 @@ from ...store.execute import JobId
 from ...store.gates.batches import count_batch
 from ...store.gates.dependencies import BatchProgress
 from ..guards.mistakes import sync_only
+from ..web_requests import note_unfinished
 from .following import BaseEnqueuedJob
 from .job_states import JobState, decode_result, read_state, read_states, try_decode_result
 from .messages import send_message
@@ -401,7 +402,10 @@ class Batch:
             # The id may come from a URL, and a database error would abort the transaction.
             return BatchProgress(unfinished=0, completed=0, dead=0, cancelled=0)
         with on_shard_of(batch_id):
-            return count_batch(connections[get_settings().database], batch_id)
+            counts = count_batch(connections[get_settings().database], batch_id)
+        if counts.unfinished:
+            note_unfinished(batch_id)
+        return counts
 
     async def aprogress(self) -> BatchProgress:
         """Call ``progress`` from async code."""

@@ -39,9 +39,10 @@ from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
 from ...schema.job_meta import TENANT_KEY
 from ...shards import ask_for_many
-from ...states import JobStatus
+from ...states import FINAL, JobStatus
 from ...store.failures import noting_failure
 from ..guards.privileges import may_read_details, tables_with_readable_meta
+from ..web_requests import note_unfinished
 from .polling import read_job
 
 #: The most ids in one statement.
@@ -146,6 +147,8 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
         get_settings().database,
         tenant_key=getattr(job, "tenant_key", None),
     )
+    if state.status not in FINAL:
+        note_unfinished(job.id)
     if not has_details:
         return state
     # Only a CompletedJob has a result, and only an ActiveJob has progress.
