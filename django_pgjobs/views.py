@@ -58,7 +58,7 @@ class ShownProgress:
     Attributes:
         state: ``waiting``, ``running``, or one of the final states ``done`` and ``failed``.
         percent: the percentage done, or None if unknown.
-        current: the amount of work done; for a batch, the number of finished jobs.
+        current: the amount of work done; for a batch, its finished jobs, except cancelled ones.
         total: the total amount of work.
         message: a short status message from the handler.
         is_cancelled: ``state`` is ``failed`` because of a cancellation, and no job is dead.
@@ -260,11 +260,13 @@ def _job_progress(job: EnqueuedJob) -> ShownProgress:
 
 def _batch_progress(batch: Batch) -> ShownProgress:
     counts = batch.progress()
-    finished = counts.total - counts.unfinished
-    if counts.unfinished:
-        percent = percent_done(finished, counts.total)
-        return ShownProgress("running", percent, finished, counts.total)
     # Unneeded jobs, such as fallbacks that didn't have to run, count as successful.
-    if counts.completed + counts.unneeded == counts.total:
-        return ShownProgress("done", 100, finished, counts.total)
-    return ShownProgress("failed", 100, finished, counts.total, is_cancelled=not counts.dead)
+    successful = counts.completed + counts.unneeded
+    if successful == counts.total:
+        return ShownProgress("done", 100, successful, counts.total)
+    # Cancelling a job is no progress.
+    current = successful + counts.dead
+    percent = percent_done(current, counts.total)
+    if counts.unfinished:
+        return ShownProgress("running", percent, current, counts.total)
+    return ShownProgress("failed", percent, current, counts.total, is_cancelled=not counts.dead)

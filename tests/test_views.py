@@ -12,7 +12,7 @@ from django.template import Context, Template
 
 from django_pgjobs import Batch, enqueue_batch, get_job
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.views import progress_url
+from django_pgjobs.views import ShownProgress, progress_shown, progress_url
 from tests import factories
 from tests.app import jobs, tasks
 
@@ -111,6 +111,24 @@ def test_a_batch_shows_how_many_of_its_jobs_have_finished(client):
     run_jobs()
 
     assert client.get(progress_url(Batch(batch.id)), headers=JSON).json()["state"] == "failed"
+
+
+def test_cancelled_jobs_do_not_advance_the_bar_of_a_batch():
+    batch = enqueue_batch([jobs.noop.prepare()])
+    for make in (factories.completed_job, factories.dead_job, factories.cancelled_job):
+        make(batch_id=batch.id)
+
+    assert progress_shown(batch) == ShownProgress("running", 50, 2, 4)
+    batch.cancel()
+    assert progress_shown(batch) == ShownProgress("failed", 50, 2, 4)
+
+
+def test_a_deleted_batch_has_a_final_bar(client):
+    batch = Batch(2**62)
+
+    assert batch.progress().total == 0
+    assert 'data-state="done"' in rendered(batch)
+    assert client.get(progress_url(batch))["HX-Refresh"] == "true"
 
 
 def test_a_url_cannot_be_guessed_or_changed(client, running):

@@ -31,6 +31,7 @@ from ..producer.fast_path import fast_enqueue
 from ..producer.guards.mistakes import sync_only
 from ..producer.options import EnqueueOptions, to_model_datetime
 from ..producer.routing import on_common_shard
+from ..producer.web_requests import note_unfinished
 from ..schema.job_meta import RUN_AFTER
 from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
@@ -185,6 +186,8 @@ class PgJobsBackend(BaseTaskBackend):
             raise TaskResultDoesNotExist(result_id) from None
         if result.backend != self.alias:
             raise TaskResultDoesNotExist(result_id)
+        if not result.is_finished:
+            note_unfinished(int(result.id))
         return result
 
     def check(self, **kwargs: Any) -> list[CheckMessage]:

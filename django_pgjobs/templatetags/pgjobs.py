@@ -57,7 +57,7 @@ def job_progress(
         # The script polls through the outage.
         handle = job
         progress = ShownProgress("waiting")
-    values = _script_context(context, handle, is_live=not progress.has_ended)
+    values = _script_context(context, handle, has_ended=progress.has_ended)
     query = values["reload_query"] if reload else "?reload=0"
     return {"progress": progress, "url": progress_url(handle) + query, **values}
 
@@ -79,17 +79,17 @@ def job_output(
     except (SynchronousOnlyOperation, ShardUnavailable):
         # An async view renders in the event loop. In both cases, the script loads the text.
         output = None
-    values = _script_context(context, job, is_live=not (output and output.is_finished))
+    values = _script_context(context, job, has_ended=bool(output and output.is_finished))
     return {"output": output, "url": output_url(job), **values}
 
 
-def _script_context(context: template.Context, job: object, *, is_live: bool) -> dict[str, Any]:
+def _script_context(context: template.Context, job: object, *, has_ended: bool) -> dict[str, Any]:
     """Return the context that tells a tag's script, or a <meta> refresh, how to update the page.
 
-    A reload runs the view again, so it must not repeat a POST or an enqueue. ``is_live`` says that
-    the job has not finished.
+    A reload runs the view again, so it must not repeat a POST or an enqueue.
     """
     request = getattr(context, "request", None) or context.get("request")
+    is_live = not has_ended or _was_unfinished(request, job)
     shows_job_enqueued_here = _record_shown_job(request, job)
     reload_restriction = _reload_query(request, shows_own_job=shows_job_enqueued_here)
     if is_live and not reload_restriction and hasattr(request, "_cache_update_cache"):
@@ -99,6 +99,7 @@ def _script_context(context: template.Context, job: object, *, is_live: bool) ->
     # <meta> refresh couldn't be taken back, so render none if the request has enqueued anything.
     may_refresh = not reload_restriction and not find_request_record(request).job_ids
     return {
+        "is_live": is_live,
         "reload_query": reload_restriction,
         "is_page_load": may_refresh and _is_page_load(request),
         # For the bars above this one, which have already been rendered.
@@ -107,6 +108,17 @@ def _script_context(context: template.Context, job: object, *, is_live: bool) ->
         # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
     }
+
+
+def _was_unfinished(request: object, job: object) -> bool:
+    """Return whether this request has enqueued a job or batch, or has read it as unfinished.
+
+    The rest of the page then shows it as unfinished, so the tag must still announce its end.
+    """
+    record = find_request_record(request)
+    shown_id = parse_id(unwrap_job_id(job))
+    is_own = record.has_enqueued(shown_id, is_batch=isinstance(job, Batch))
+    return is_own or shown_id in record.unfinished_ids
 
 
 def _record_shown_job(request: object, job: object) -> bool:

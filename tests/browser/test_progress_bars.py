@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
+from django_pgjobs import enqueue_batch
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
 from tests.browser.viewing import LISTEN, finish
@@ -26,6 +27,15 @@ def test_a_page_that_enqueued_is_not_reloaded(page):
     assert finish(page) == "finished"
     expect(page.locator("[data-state=done]")).to_be_visible()
     assert not ActiveJob.objects.exists()
+
+
+@pytest.mark.slow
+def test_a_page_is_reloaded_if_its_batch_finished_while_it_was_built(page):
+    page.goto(f"/race/batch/{enqueue_batch([noop.prepare()]).id}")
+
+    expect(page.get_by_role("heading")).to_have_text("The result")
+    assert page.evaluate("performance.getEntriesByType('navigation')[0].type") == "reload"
+    expect(page.locator("script, [data-pgjobs-url]")).to_have_count(0)
 
 
 def test_a_bar_that_is_inserted_into_the_response_to_a_post_does_not_post_again(page):

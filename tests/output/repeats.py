@@ -10,8 +10,10 @@ from django.urls import include, path
 from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_exempt
 
-from django_pgjobs import enqueue_batch
+from django_pgjobs import Batch, enqueue_batch, get_job, get_jobs
+from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.app.tasks import echo
 
 TAGS = Template("{% load pgjobs %}{% job_progress job %}{% if id %}{% job_output id %}{% endif %}")
 ENQUEUES = {
@@ -19,6 +21,13 @@ ENQUEUES = {
     "id": lambda: noop.enqueue().id,
     "duplicate": lambda: noop.using(idempotency_key="one").enqueue(),
     "batch": lambda: enqueue_batch([noop.prepare()]),
+    "finished": lambda: (noop.enqueue().id, run_jobs())[0],
+}
+IS_UNFINISHED = {
+    "job": lambda pk: not get_job(pk).is_finished,
+    "jobs": lambda pk: not get_jobs([pk])[pk].is_finished,
+    "task": lambda pk: not echo.get_result(str(pk)).is_finished,
+    "batch": lambda pk: Batch(pk).progress().unfinished,
 }
 
 HOST = """<form method="post"><button>Post</button></form>
@@ -44,6 +53,13 @@ def show(request, job):
 @csrf_exempt
 def enqueue(request, way):
     return show(request, ENQUEUES[way]())
+
+
+def finish_after_reading(request, kind, pk):
+    """Let the work finish between the view's read and the tag's."""
+    heading = "<h1>Please wait</h1>" if IS_UNFINISHED[kind](pk) else "<h1>The result</h1>"
+    run_jobs()
+    return HttpResponse(heading + show(request, Batch(pk) if kind == "batch" else pk).text)
 
 
 def record_visit(request, job):
@@ -77,6 +93,7 @@ urlpatterns = [
     path("enqueue/<way>", enqueue),
     path("visit/<int:job>", csrf_exempt(record_visit)),
     path("both/<int:job>", show_both),
+    path("race/<kind>/<int:pk>", finish_after_reading),
     path("subtask", enqueue_in_subtask),
     path("status/<int:job>", csrf_exempt(show)),
     path("cached/<int:job>", cache_page(600)(show)),
