@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.administration import operations
+from django_pgjobs.operations import force_stop
 from tests import factories
 
 OVERVIEW = "/admin/django_pgjobs/"
@@ -35,6 +36,39 @@ def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     page.locator("#pg-live + label input").focus()
     refresh(page)
     expect(queues).to_contain_text("paused")
+
+
+@pytest.mark.slow
+def test_a_selection_holds_a_list_and_its_time_until_it_is_cleared(visitor):
+    factories.pending_job()
+    page = visitor.open(f"{OVERVIEW}activejob/?status=pending")
+    rows = page.locator("#jobs tbody tr")
+    rows.get_by_role("checkbox").check()
+    time = page.locator("#pg-live time").get_attribute("datetime")
+    factories.pending_job()
+
+    refresh(page)
+
+    expect(page.locator("#pg-held")).to_be_visible()
+    expect(page.locator("#pg-live time")).to_have_attribute("datetime", time)
+    rows.get_by_role("checkbox").uncheck()
+    refresh(page)
+    expect(rows).to_have_count(2)
+    expect(page.locator("#pg-held")).to_be_hidden()
+    expect(page.locator("#pg-live time")).not_to_have_attribute("datetime", time)
+
+
+@pytest.mark.exhaustive
+def test_a_job_that_stops_running_loses_the_actions_for_running_jobs(visitor):
+    job = factories.running_job()
+    page = visitor.open(f"{OVERVIEW}activejob/{job.pk}/change/")
+    link = page.get_by_role("link", name="Stop and run again")
+    expect(link).to_be_visible()
+    force_stop(job.pk)
+
+    refresh(page)
+
+    expect(link).to_have_count(0)
 
 
 @pytest.mark.exhaustive
