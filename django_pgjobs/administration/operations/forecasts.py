@@ -26,7 +26,7 @@ from ...models.celery import CeleryChord
 from ...models.internal import JobDependency, JobHook
 from ...models.steps import current_waits
 from ...producer.keys.former_names import job_aliases_json
-from ...schema.job_meta import TASK_ID
+from ...schema.job_meta import PREDECESSOR, TASK_ID
 from ...states import EXPIRED_FINGERPRINT, SETTLE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
@@ -269,7 +269,9 @@ def _find_started_by_parent(parent_ids: set[int]) -> dict[int, int]:
     started: set[int] = set()
     for model in (ActiveJob, CompletedJob):
         started_jobs = model.objects.filter(pk__in=fallback_ids, started_at__isnull=False)
-        started.update(started_jobs.values_list("pk", flat=True))
+        # A restarted job's successor also waits for its failure, but isn't a fallback.
+        rows = started_jobs.values_list("pk", f"meta__{PREDECESSOR}")
+        started.update(pk for pk, predecessor in rows if not predecessor)
     fallbacks = list_deleted_fallbacks(get_connection(), parent_ids)
     fallbacks |= {parent_id: pk for parent_id, pk in pairs if pk in started}
     return fallbacks

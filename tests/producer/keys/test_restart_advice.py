@@ -70,6 +70,7 @@ def test_every_offer_names_the_successor(charge, ship, admin_client):
     assert f"note: 1 ({old.id}). {forecasts.RESTARTED}" in run(
         "pgjobs_redrive", old.id, "--dry-run"
     )
+    assert not forecasts.find_started_fallbacks([CompletedJob.objects.get(pk=old.id)])
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
