@@ -27,7 +27,10 @@ def time_since(instant: datetime | None) -> timedelta:
 
 
 def duration(time: timedelta) -> str:
-    """Return a duration, as in ``12 ms``, ``0.4 s``, ``3 min 12 s``, ``43 min`` or ``9 days``."""
+    """Return a duration, as in ``12 ms``, ``0.4 s``, ``3 min 12 s``, ``43 min`` or ``9 days``.
+
+    Minutes, hours and days are rounded, so that a wait of 3 days doesn't start at "2 days".
+    """
     seconds = max(0.0, time.total_seconds())
     if 0 < seconds < 0.1:  # noqa: PLR2004 - it would be 0.0
         return _("%(milliseconds)d ms") % {"milliseconds": ceil(seconds * 1_000)}
@@ -38,7 +41,7 @@ def duration(time: timedelta) -> str:
         return _("%(seconds)d s") % {"seconds": rest}
     if minutes < _EXACT_BELOW and rest:
         return _("%(minutes)d min %(seconds)d s") % {"minutes": minutes, "seconds": rest}
-    return _format_minutes(minutes)
+    return _format_minutes(round(seconds / 60))
 
 
 def _format_minutes(minutes: int) -> str:
@@ -47,7 +50,8 @@ def _format_minutes(minutes: int) -> str:
         return _("%(minutes)d min") % {"minutes": minutes}
     if hours < _EXACT_BELOW and rest:
         return _("%(hours)d h %(minutes)d min") % {"hours": hours, "minutes": rest}
+    hours = round(minutes / 60)
     if hours < 48:  # noqa: PLR2004 - two days
         return _("%(hours)d h") % {"hours": hours}
-    days = hours // 24
+    days = round(hours / 24)
     return ngettext("%(days)d day", "%(days)d days", days) % {"days": days}

@@ -23,6 +23,10 @@ from django_pgjobs.observability.durations import duration
         (7_200, "2 h"),
         (7_260, "2 h 1 min"),
         (18_060, "5 h"),
+        (3_599, "1 h"),
+        (21_599, "6 h"),
+        (259_199, "3 days"),
+        (259_201, "3 days"),
         (780_000, "9 days"),
     ],
 )

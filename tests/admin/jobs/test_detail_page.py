@@ -68,10 +68,10 @@ def test_the_page_of_an_unfinished_job_says_what_it_needs_to_run(viewer):
 @pytest.mark.parametrize(
     ("make", "headline"),
     [
-        (factories.failed_job, r"1 of 3 .*Retries in 59 min"),
+        (factories.failed_job, r"1 of 3 .*Retries in 1 h"),
         (factories.dead_job, r"^Dead .* 3 attempts"),
         (factories.running_job, r"^Running for \d+ s"),
-        (factories.scheduled_job, r"^Starts in 59 min"),
+        (factories.scheduled_job, r"^Starts in 1 h"),
         (factories.completed_job, r"^Completed .* 1 min"),
         (factories.cancelled_job, r"^Cancelled .* ago"),
         (factories.pending_job, r"^Pending for \d"),
