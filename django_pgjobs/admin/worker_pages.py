@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
+from django.contrib import messages
 from django.db import models
 from django.http import HttpRequest
 
 from ..administration.access.actors import User
 from ..administration.operations import workers
 from ..conf import get_connection, get_settings
+from ..exceptions import OperationError
 from ..models import ActiveJob, JobWorker
 from ..observability.durations import duration
+from ..shards import on_shard
 from ..states import JobStatus
 from ..store.monitoring.lists import WorkerRow, list_workers
-from ..store.monitoring.workers import read_vitals
 from ..translation import gettext as _
 from ..translation import ngettext
 from .common.pagers import Paged, Pager
@@ -23,7 +25,13 @@ from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .jobs.lists import LISTS_BY_STATE
 from .jobs.tables import visible_jobs
-from .overview.hosts import Slots, claiming_workers, worker_slots, workers_with_liveness
+from .overview.hosts import (
+    Slots,
+    claiming_workers,
+    find_leader,
+    worker_slots,
+    workers_with_liveness,
+)
 from .workers import JobWorkerAdmin
 
 _WORKERS_AT_MOST: Final = 100
@@ -62,22 +70,52 @@ def _recover_prompt(worker: JobWorker) -> Prompt:
         "Make sure that its process is dead. If it has only lost its database connection, it "
         "keeps running the jobs until it notices, so they run twice at the same time."
     )
+    effect %= {"time": duration(get_settings().reaper_interval)}
     return Prompt(
         title=_("Recover the jobs of %(worker)s now?") % {"worker": worker_name(worker)},
-        paragraphs=[effect % {"time": duration(get_settings().reaper_interval)}, warning],
+        paragraphs=[effect if find_leader() else _describe_missing_maintenance(), warning],
         button=_("Recover jobs"),
     )
 
 
 def _recover(user: User, worker: JobWorker, reason: str) -> str:
-    jobs = len(workers.run_jobs_of(user, worker.pk, reason=reason))
+    expired_ids = workers.run_jobs_of(user, worker.pk, reason=reason)
+    with on_shard(worker._state.db):
+        responsive = workers_with_liveness().filter(pk=worker.pk, is_unresponsive=False)
+        if not expired_ids and responsive.exists():
+            text = _("Worker %(worker)s is responding, so it keeps its jobs.")
+            raise OperationError(text % {"worker": worker_name(worker)})
+        # It also holds the jobs whose leases had expired before.
+        held = ActiveJob.objects.running().filter(locked_by=worker.pk)
+        jobs = len({*expired_ids, *held.values_list("pk", flat=True)})
+        if jobs and not find_leader():
+            raise OperationError(_describe_missing_maintenance())
     if not jobs:
-        text = _("The jobs of %(worker)s were already recovered, or it is responding again.")
-        return text % {"worker": worker_name(worker)}
+        return _("The jobs of %(worker)s were already recovered.") % {
+            "worker": worker_name(worker)
+        }
     text = ngettext(
         "%(count)d job will run again shortly.", "%(count)d jobs will run again shortly.", jobs
     )
     return text % {"count": jobs}
+
+
+def _describe_missing_maintenance() -> str:
+    return _(
+        "The jobs aren't recovered until the maintenance process runs. Start a worker, or "
+        "manage.py pgjobs_maintain."
+    )
+
+
+def report_resumed(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -> None:
+    """Say what follows from resuming a worker, which may have died while it was draining."""
+    if claiming_workers().filter(pk=worker.pk).exists():
+        text = _("Worker %(worker)s may claim jobs again from its next heartbeat.")
+        level = messages.SUCCESS
+    else:
+        text = _("Worker %(worker)s is resumed, but it is unresponsive and claims no jobs.")
+        level = messages.WARNING
+    page.message_user(request, text % {"worker": worker_name(worker)}, level)
 
 
 DRAIN: Final[RowConfirmation[JobWorker]] = RowConfirmation(
@@ -106,7 +144,7 @@ def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
         "workers": worker_page,
         "rows": with_timeout(lambda: _with_slots(listed)),
         "unresponsive": [worker for worker in listed if worker.is_unresponsive and worker.running],
-        "leader": with_timeout(_read_leader),
+        "leader": find_leader(),
         "may_manage": page.has_manage_permission(request),
     }
 
@@ -118,6 +156,7 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
         "title": _("Worker %(worker)s") % {"worker": worker_name(worker)},
         "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
         "slots": worker_slots(worker),
+        "leader": find_leader(),
         "may_see_jobs": jobs is not None,
         "jobs": None,
         "may_manage": page.has_manage_permission(request),
@@ -152,10 +191,6 @@ def _with_slots(worker_rows: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slot
         for worker in worker_rows
         if worker.worker_id in rows
     ]
-
-
-def _read_leader() -> str | None:
-    return read_vitals(get_connection(), lost_after=get_settings().lease_duration).leader_id
 
 
 def _read_heading() -> str:

@@ -42,9 +42,9 @@ class JobWorkerAdmin(ReadOnlyListPage):
     @admin.action(description=gettext_lazy("Resume selected workers"), permissions=["manage"])
     def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[JobWorker]) -> None:
         """Let draining workers claim jobs again."""
+        if not queryset:
+            self.message_user(request, _("That worker has exited."), messages.WARNING)
         for worker in queryset:
             with on_shard(None):
                 views.workers.resume_worker(request.user, worker.pk)
-            name = views.worker_pages.worker_name(worker)
-            text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name}
-            self.message_user(request, text, messages.SUCCESS)
+            views.worker_pages.report_resumed(self, request, worker)

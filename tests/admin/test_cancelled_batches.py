@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from django.contrib import admin
 
-from django_pgjobs import enqueue_batch
+from django_pgjobs import enqueue_batch, get_job
 from django_pgjobs.admin.gates import batch_actions
 from django_pgjobs.administration import bulk
 from django_pgjobs.administration.operations import batches
-from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct
+from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobBatch
 from tests import factories
 
 from .conftest import messages_of, url
@@ -72,6 +72,44 @@ def test_a_batch_that_has_finished_meanwhile_gets_a_warning(operator, batch):
 
     assert [message.level_tag for message in response.context["messages"]] == ["warning"]
     assert "May import" in messages_of(response)[0]
+
+
+def test_a_cancelled_batch_says_so_until_it_is_retried(operator, batch):
+    factories.completed_job(batch_id=batch.id)
+    path = url("jobbatch", "change", batch.id)
+    operator.post(page_of(batch), {"reason": "Wrong <file>."})
+
+    page = operator.get(path).text
+
+    assert '<li class="pg-cancelled">' in page
+    assert "1 of 4 jobs completed" in page
+    assert f"Cancelled by {operator.user.username}. Reason: Wrong &lt;file&gt;." in page
+    assert ">cancelled<" in operator.get(url("jobbatch"), {"finished": ""}).text
+    get_job(CompletedJob.objects.filter(status="cancelled").first().pk).redrive()
+    assert "Cancelled by" not in operator.get(path).text
+    assert ">cancelled<" not in operator.get(url("jobbatch")).text
+
+
+def test_who_cancelled_a_batch_and_why_needs_the_audit_log(client_of, batch):
+    batch.cancel(reason="Fraud.")
+
+    page = client_of("view_jobbatch").get(url("jobbatch", "change", batch.id)).text
+
+    assert ("3 jobs were cancelled" in page, "Fraud." in page) == (True, False)
+
+
+@pytest.mark.parametrize("status", ["completed", "cancelled"])
+def test_a_batch_is_green_only_if_no_member_was_cancelled(viewer, status):
+    batch = factories.JobBatchFactory()
+    getattr(factories, f"{status}_job")(batch_id=batch.id)
+
+    assert f'<li class="pg-{status}">' in viewer.get(url("jobbatch", "change", batch.id)).text
+
+
+def test_a_batch_that_runs_on_for_other_tenants_is_not_called_cancelled(viewer, batch):
+    JobBatch.objects.update(cancelled_at=factories.server_now(), cancelled_tenants=[7])
+
+    assert '<li class="pg-running">' in viewer.get(url("jobbatch", "change", batch.id)).text
 
 
 @pytest.mark.parametrize("missing", NEEDED)

@@ -46,7 +46,7 @@ def test_an_unresponsive_worker_comes_first_and_its_jobs_can_be_recovered(operat
     assert "z:2 has been unresponsive for 20 min" in words
     assert "1 × tests.noop" in words
     assert "1.0 MB b41f9c2" in words.replace("\xa0", " ")
-    assert messages_of(done)[0].startswith("1 job ")
+    assert "pgjobs_maintain" in messages_of(done)[0]
     job.refresh_from_db()
     assert job.lease_expires <= factories.server_now()
 
@@ -63,7 +63,7 @@ def test_a_worker_is_drained_after_confirmation_and_resumed_without_one(operator
     assert "draining" in words_of(done)
     data = {"action": "resume_workers", "_selected_action": worker.pk}
     assert messages_of(operator.post(url("jobworker"), data, follow=True)) == [
-        "Worker a:1 is claiming jobs again."
+        "Worker a:1 may claim jobs again from its next heartbeat."
     ]
     assert not JobWorker.objects.get().is_draining
 

@@ -32,6 +32,7 @@ from ..common.links import admin_url, parse_url_id
 from ..common.tenant_labels import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
+from ..overview.hosts import find_leader
 from ..overview.pauses import read_redrive_pauses
 from .labels import action_label, describe_entry
 
@@ -82,14 +83,19 @@ class LogForm(forms.Form):
 
 def _search_filter(text: str) -> Q:
     """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
+    # The log prints a job's id with "#", but doesn't store that.
+    if (job_id := parse_url_id(text.removeprefix("#"))) is not None:
+        text = text.removeprefix("#")
     condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
     if may_be_hash(tenant := find_tenant_id(text)):
         # The text may be a tenant's UUID. The log shows that, but stores the id hashed from it.
         condition |= Q(subject__contains=str(tenant))
-    if (job_id := parse_url_id(text)) is None:
+    if job_id is None:
         return condition
     # A bulk action's job ids are in the entries of its batches, whose ``part_of`` is its own id.
     has_job = Q(details__contains={"ids": [job_id]})
+    # The entry of a clone has its original in ``of``.
+    condition |= Q(act="clone job", details__contains={"of": job_id})
     return condition | has_job | Q(pk__in=AuditEntry.objects.filter(has_job).values("part_of"))
 
 
@@ -198,6 +204,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         shows_origins=_may_see_origins(request),
         progress=progress,
         pauses=pauses,
+        lacks_maintenance=action and action.ended_at is None and not find_leader(),
         may_stop=action and _may_stop(request, action),
         details=_flatten_details(entry),
         ids=ids,

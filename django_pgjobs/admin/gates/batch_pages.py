@@ -17,14 +17,14 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db.models import Exists, OuterRef
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.http import urlencode
 
 from ...administration.access.actors import has_permission
 from ...administration.operations import REDRIVE_JOB
 from ...conf import get_connection
-from ...models import ActiveJob, JobBatch
+from ...models import ActiveJob, AuditEntry, JobBatch
 from ...observability.durations import duration
 from ...observability.tenant_keys import read_tenant_labels
 from ...observability.tenant_names import format_tenant
@@ -40,7 +40,7 @@ from ...translation import gettext as _
 from ..common.base import BIGINT, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import parse_url_id
-from ..common.lists import ListPage
+from ..common.lists import ListPage, redirect_from_missing
 from ..common.timeouts import with_timeout
 from .batch_actions import CANCEL
 
@@ -90,13 +90,32 @@ class BatchSummary:
     @property
     def failed(self) -> float:
         """The share of failed jobs, from 0 to 1."""
-        return (self.row.dead + self.row.cancelled - self.row.unneeded) / max(1, self.total)
+        return (self.row.dead + self.cancelled) / max(1, self.total)
+
+    @property
+    def cancelled(self) -> int:
+        """The number of cancelled jobs, without the unneeded ones."""
+        return self.row.cancelled - self.row.unneeded
+
+    @property
+    def state(self) -> str:
+        """The job status that best summarizes the batch."""
+        row = self.row
+        if row.dead:
+            return "dead"
+        if row.cancelled_at or (self.cancelled and not row.unfinished):
+            return "cancelled"
+        if row.paused:
+            return "blocked"
+        return "running" if row.unfinished else "completed"
 
     @property
     def time_left(self) -> timedelta | None:
         """The time left at the average rate so far, or None if it cannot be estimated."""
         row = self.row
         now = timezone.now()
+        if row.cancelled_at:
+            return None
         # ``last_at`` is when a job of the batch last finished.
         if not self.finished or row.last_at is None or row.paused or not row.unfinished:
             return None
@@ -196,17 +215,25 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
         raise PermissionDenied
     batch = page.get_object(request, object_id)
     if batch is None:
-        raise Http404
+        return redirect_from_missing(page, request, object_id)
     summary, steps = with_timeout(lambda: _read_batch(batch)) or (None, None)
     return page.render(
         request,
         "pgjobs/batch.html",
         title=str(batch),
         line=summary and _with_tenants(request, [summary])[0],
+        cancellation=summary and _find_cancellation(request, summary.row),
         steps=steps,
         graph=draw_steps(steps) if steps else None,
         **_permissions(page, request),
     )
+
+
+def _find_cancellation(request: HttpRequest, row: BatchRow) -> AuditEntry | None:
+    """Return the audit entry that says who has cancelled a batch, and why."""
+    if not (row.cancelled_at and has_permission(request.user, "django_pgjobs.view_auditentry")):
+        return None
+    return AuditEntry.objects.filter(act="cancel batch", subject=str(row.id)).order_by("pk").last()
 
 
 def _with_tenants(request: HttpRequest, summaries: Sequence[BatchSummary]) -> list[BatchSummary]:

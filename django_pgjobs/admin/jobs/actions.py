@@ -39,6 +39,7 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url
+from ..common.lists import redirect_from_missing
 from ..confirmations.base import Confirmation
 from .action_forms import PriorityForm, TimeForm
 from .clone_form import CloneForm
@@ -135,7 +136,9 @@ class JobAction(Confirmation[BaseJob]):
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
-        if job is None or not self.exists_for(job):
+        if job is None:
+            return redirect_from_missing(page, request, str(object_id))
+        if not self.exists_for(job):
             raise Http404
         return self.confirm(page, request, job)
 

@@ -62,18 +62,11 @@ def job_headline(
         return _finished_headline(job, usual, reasons, now)
     match job.status:
         case JobStatus.RUNNING:
-            running = _running_headline(job, usual, now, shows_payloads=shows_payloads)
-            return Headline(running.text, [*reasons, *running.details])
-        case JobStatus.FAILED:
-            return _retrying_headline(job, attempts, now)
-        case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
-            text = _("Starts in %(time)s.")
-            if attempts and was_refused(attempts[-1].fingerprint):
-                text = _("Its worker couldn't run it. It will be offered again in %(time)s.")
-            elif attempts and is_task_retry(job, attempts[-1]):
-                text = _("The task asked for a retry, which starts in %(time)s.")
-            text %= {"time": duration(job.scheduled_at - now)}
-            return Headline(text, [_at(job.scheduled_at)])
+            return _running_headline(job, usual, reasons, now, shows_payloads=shows_payloads)
+        case JobStatus.FAILED | JobStatus.SCHEDULED | JobStatus.RETRYABLE:
+            if job.scheduled_at < now:
+                return _due_headline(job, reasons, now)
+            return _scheduled_headline(job, attempts, now)
     state = job.get_status_display().capitalize()
     time = duration(now - job.scheduled_at)
     return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])
@@ -89,7 +82,10 @@ def wait_headline(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
 
 def step_retry_headline(job: ActiveJob | CompletedJob, step: JobStep) -> Headline:
     """Return the headline of a job that waits for the next try of a step."""
-    time_left = max(timedelta(0), job.scheduled_at - datetime.now(job.created_at.tzinfo))
+    now = datetime.now(job.created_at.tzinfo)
+    if job.scheduled_at < now:
+        return _due_headline(job, (), now)
+    time_left = job.scheduled_at - now
     text = _("Step '%(step)s' failed. Retries in %(time)s.")
     tries = _("Failed tries of this step: %(tries)d.") % {"tries": step.retries or 0}
     return Headline(
@@ -102,9 +98,36 @@ def is_task_retry(job: ActiveJob | CompletedJob, attempt: JobAttempt) -> bool:
     return attempt.outcome == "snoozed" and bool(attempt.error_class and find_task_id(job.meta))
 
 
-def _running_headline(
-    job: ActiveJob, usual: UsualTime | None, now: datetime, *, shows_payloads: bool
+def _due_headline(
+    job: ActiveJob | CompletedJob, reasons: Sequence[str], now: datetime
 ) -> Headline:
+    text = _("Due for %(time)s.") % {"time": duration(now - job.scheduled_at)}
+    return Headline(text, [*reasons[:1]])
+
+
+def _scheduled_headline(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:
+    if job.status == JobStatus.FAILED:
+        return _retrying_headline(job, attempts, now)
+    text = _("Starts in %(time)s.")
+    if attempts and was_refused(attempts[-1].fingerprint):
+        text = _("Its worker couldn't run it. It will be offered again in %(time)s.")
+    elif attempts and is_task_retry(job, attempts[-1]):
+        text = _("The task asked for a retry, which starts in %(time)s.")
+    return Headline(text % {"time": duration(job.scheduled_at - now)}, [_at(job.scheduled_at)])
+
+
+def _running_headline(
+    job: ActiveJob,
+    usual: UsualTime | None,
+    reasons: Sequence[str],
+    now: datetime,
+    *,
+    shows_payloads: bool,
+) -> Headline:
+    if job.lease_expires and job.lease_expires < now:
+        text = _("Its lease expired %(time)s ago, and it has not been recovered yet.")
+        advice = _("Check that a worker or the maintenance process is running, and read its log.")
+        return Headline(text % {"time": duration(now - job.lease_expires)}, [advice])
     time = running_for(job, now)
     progress = decode_progress(job.progress)
     text = _("Running for %(time)s.") % {"time": duration(time)}
@@ -114,7 +137,7 @@ def _running_headline(
         if time_left := _time_left(job, progress, time):
             values |= {"left": duration(time_left)}
             text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % values
-    details = []
+    details = list(reasons)
     if job.cancel_requested:
         details.append(_("Cancellation has been requested."))
         details.append(_("If the handler doesn't react, force stop the job."))
@@ -150,7 +173,7 @@ def _retrying_headline(job: ActiveJob, attempts: Sequence[JobAttempt], now: date
     text = _("Attempt %(attempt)d of %(most)d failed. Retries in %(time)s.") % {
         "attempt": job.attempt,
         "most": job.max_attempts,
-        "time": duration(max(timedelta(0), job.scheduled_at - now)),
+        "time": duration(job.scheduled_at - now),
     }
     details = [_at(job.scheduled_at)]
     if attempts:

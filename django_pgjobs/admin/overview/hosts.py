@@ -1,4 +1,4 @@
-"""The liveness of workers, their slots by queue, and their hosts.
+"""The liveness of workers and maintenance, the workers' slots by queue, and their hosts.
 
 A queue may be able to use only some of a worker's slots.
 """
@@ -12,8 +12,10 @@ from operator import attrgetter
 from typing import Any, Final
 
 from django.db.models import QuerySet
+from django.db.models.functions import Now
 
 from ...models import JobWorker
+from ...models.internal import MaintenanceLeader
 from ...models.workers import is_unresponsive
 
 _WORKERS_AT_MOST: Final = 1_000
@@ -74,6 +76,12 @@ def workers_with_liveness() -> QuerySet[Any]:
 def claiming_workers() -> QuerySet[Any]:
     """Return the workers that are neither unresponsive nor draining."""
     return workers_with_liveness().filter(is_unresponsive=False, is_draining=False)
+
+
+def find_leader() -> str | None:
+    """Return the process that runs maintenance, or None if no lease for that is held."""
+    leases = MaintenanceLeader.objects.filter(expires_at__gt=Now())
+    return leases.order_by("-expires_at").values_list("leader_id", flat=True).first()
 
 
 def read_hosts() -> Hosts:

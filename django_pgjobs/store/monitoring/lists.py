@@ -160,7 +160,7 @@ class LimitRow:
         opens_in: the time until an earlier start stops counting against the rate, or None.
         waiting: jobs that the limit blocks, counted up to a bound.
         exhausted_for: the time left if a job has reported it as exhausted, or None.
-        has_override: whether its key or its tenant has an override.
+        has_override: whether there is an override for its key, its tenant or all jobs.
     """
 
     name: str
@@ -190,6 +190,7 @@ class BatchRow:
     """A batch and its progress. All counts stop at a bound.
 
     Attributes:
+        cancelled_at: when the batch was cancelled as a whole, or None.
         job_names: the names of its first members.
         tenants: their tenants, without 0.
         last_at: when a member last finished; None if none has.
@@ -203,6 +204,7 @@ class BatchRow:
     id: int
     name: str
     created_at: datetime
+    cancelled_at: datetime | None
     unfinished: int
     completed: int
     dead: int

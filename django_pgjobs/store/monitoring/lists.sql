@@ -214,7 +214,7 @@ SELECT limits.name,
     room.opens_at - clock.now AS opens_in,
     line.count AS waiting,
     @exhausted_until(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) - clock.now AS exhausted_for,
-    rule.has_override
+    rule.has_override OR coalesce(limits.at_a_time_override, limits.per_period_override) IS NOT NULL AS has_override
 FROM limits
 CROSS JOIN (SELECT clock_timestamp() AS now) AS clock
 LEFT JOIN gates ON split_part(@gate_subject(gates.gate), '/', 1) = limits.name
@@ -311,6 +311,8 @@ LIMIT %(limit)s::integer
 SELECT batch.id,
     batch.name,
     batch.created_at,
+    -- After a cancellation for only some tenants, the other members still run.
+    CASE WHEN batch.cancelled_tenants IS NULL OR unfinished.count = 0 THEN batch.cancelled_at END AS cancelled_at,
     unfinished.count AS unfinished,
     finished.completed + deleted.completed AS completed,
     finished.dead,

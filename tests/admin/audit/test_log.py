@@ -41,6 +41,19 @@ def test_a_job_id_does_not_read_like_a_count(viewer, action, subject, ids, expec
     assert f">{expected}</a>" in viewer.get(url("auditentry")).text
 
 
+def test_a_job_is_found_as_the_log_prints_it_and_as_the_original_of_a_clone(viewer):
+    cancel = factories.AuditEntryFactory(act="cancel jobs", subject="", details={"ids": [52377]})
+    clone = factories.AuditEntryFactory(act="clone job", details={"ids": [52400], "of": 52377})
+    tagged = factories.AuditEntryFactory(reason="See #billing.")
+
+    def found(text):
+        return [entry for entry, _ in viewer.get(url("auditentry"), {"q": text}).context["rows"]]
+
+    assert found("#52377") == found("52377") == [clone, cancel]
+    assert found("#52400") == [clone]
+    assert found("#billing") == [tagged]
+
+
 def test_the_origin_is_the_client_ip_address_or_else_the_hostname(admin_client):
     admin_client.post(
         url("tenantconfig", "add"),
