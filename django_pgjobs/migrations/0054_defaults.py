@@ -32,8 +32,7 @@ STATE_OPERATIONS = [
         fields=[
             ("digest", models.TextField(primary_key=True, serialize=False)),
             ("posted_at", models.DateTimeField()),
-            ("location", models.TextField(null=True)),
-            ("messages", models.JSONField(default=list)),
+            ("result", models.BinaryField(null=True)),
         ],
         options={"db_table": "pgjobs_form_posts", "default_permissions": ()},
     ),

@@ -383,8 +383,7 @@ class MaintenanceState(InternalModel):
 class FormPost(InternalModel):
     digest = models.TextField(primary_key=True)
     posted_at = models.DateTimeField()
-    location = models.TextField(null=True)  # noqa: DJ001
-    messages = models.JSONField(default=list)
+    result = models.BinaryField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_form_posts"

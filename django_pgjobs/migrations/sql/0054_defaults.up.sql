@@ -47,8 +47,7 @@ $$;
 CREATE TABLE pgjobs_form_posts (
     digest     text        NOT NULL,
     posted_at  timestamptz NOT NULL,
-    location   text,
-    messages   jsonb       NOT NULL DEFAULT '[]',
+    result     bytea,
 
     CONSTRAINT pgjobs_form_posts_pkey PRIMARY KEY (digest)
 );

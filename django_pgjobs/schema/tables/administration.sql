@@ -87,9 +87,8 @@ CREATE TABLE pgjobs_form_posts (
     -- A hash of the form's random token, the user, the URL and the values.
     digest     text        NOT NULL,
     posted_at  timestamptz NOT NULL,
-    -- The page that the post has redirected to, and its messages. Null until the post has been answered.
-    location   text,
-    messages   jsonb       NOT NULL DEFAULT '[]',
+    -- The post's redirect and messages, encrypted with a key that only a repeat has. Null until the post is answered.
+    result     bytea,
 
     CONSTRAINT pgjobs_form_posts_pkey PRIMARY KEY (digest)
 );
