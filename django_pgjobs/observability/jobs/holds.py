@@ -270,9 +270,8 @@ def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) 
     awaited = ActiveJob.objects.filter(pk=int(parent)).only("job_name").first()
     if awaited is None:
         return _explain_ended_dependency(job, _("job #%(id)s") % {"id": parent})
-    # The job may be the restart of a cancelled job, and wait for that job's on_failure hook. Check
-    # that only if the awaited job is the newer one, as such a hook is and most parents aren't.
-    if awaited.pk > job.pk and (reason := explain_wait_for_hook(job, awaited)):
+    # The job may be the restart of a cancelled job, and wait for that job's on_failure hook.
+    if reason := explain_wait_for_hook(job, awaited):
         return Hold(reason, job_id=awaited.pk)
     text = _("Job #%(job)d depends on job #%(parent)s, which has not finished.")
     return Hold(text % {"job": job.pk, "parent": parent}, job_id=int(parent))

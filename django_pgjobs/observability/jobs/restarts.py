@@ -39,14 +39,12 @@ def warn_of_restart(job: BaseJob) -> list[str]:
 
 
 def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
-    """Explain that a job waits for its predecessor's hook, or return an empty string."""
-    # The predecessor is a parent of both this job and the hook. If the awaited job is itself a
-    # parent of this one, the wait is an ordinary dependency.
+    """Explain that a job waits for the hook of a cancelled job, or return an empty string."""
+    # If the awaited job is a parent of this one, the wait is an ordinary dependency.
     parents = JobDependency.objects.values_list("parent_id", flat=True)
-    parent_ids = set(parents.filter(job_id=job.pk))
-    if awaited.pk in parent_ids:
+    if parents.filter(job_id=job.pk, parent_id=awaited.pk).exists():
         return ""
-    predecessor_id = parents.filter(job_id=awaited.pk, parent_id__in=parent_ids).first()
+    predecessor_id = parents.filter(job_id=awaited.pk, wants="failure").first()
     if predecessor_id is None:
         return ""
     text = _(

@@ -127,3 +127,32 @@ FROM waiting
 WHERE job_dependencies.job_id = waiting.job_id
     AND job_dependencies.parent_id = waiting.parent_id
 RETURNING job_dependencies.job_id
+
+
+-- gates/find_awaited_hooks: find the unfinished on_failure jobs of cancelled jobs that had the keys of some claimed jobs.
+--
+-- ids  bigint[]
+--
+-- A hook that had started before the enqueue doesn't count. It may have enqueued the job itself, and be waiting for it.
+-- Nor does a redrive: a redriven hook waits for its own job, and a redriven job has cancelled its hook.
+--
+-- Returns `id` of each job that has to wait, and the `hook_id` of the newest such hook.
+-- Locks   nothing.
+-- Index   jobs_active_pkey, job_places_pkey
+SELECT job.id,
+    awaited.job_id AS hook_id
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+JOIN jobs_active AS job ON @has_id(job, wanted.id)
+CROSS JOIN LATERAL (
+    SELECT job_places.job_id
+    FROM job_places
+    WHERE job_places.gate = @hooks_of_key(job)
+        AND (
+            SELECT hook.generation = 0 AND (hook.started_at IS NULL OR hook.started_at > job.created_at)
+            FROM jobs_active AS hook
+            WHERE hook.id = job_places.job_id
+        )
+    ORDER BY job_places.place DESC
+    LIMIT 1
+) AS awaited
+WHERE job.generation = 0

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ...schema.gate_names import SUPERSEDED
+from ...schema.gate_names import JOB, SUPERSEDED
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
 from ...store.gates.admission import Refusal, block_jobs
@@ -146,5 +146,6 @@ class Admission:
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
         self.unblocker.unblock_after(connection, jobs)
-        if any(job.refused_by == SUPERSEDED for job in jobs):
-            self.unblocker.unblock(connection, {SUPERSEDED: 0})
+        gates = {job.refused_by for job in jobs if job.refused_by}
+        unchecked = [gate for gate in gates if gate == SUPERSEDED or gate.startswith(JOB)]
+        self.unblocker.unblock(connection, dict.fromkeys(unchecked, 0))

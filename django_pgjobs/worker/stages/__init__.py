@@ -16,6 +16,7 @@ from . import (
     declarations,
     dependents,
     expiry,
+    hooks,
     limits,
     replacement,
     reporting,
@@ -39,6 +40,7 @@ def check_claim(claim: PendingClaim) -> None:
     # reads a declaration.
     declarations.apply(claim)
     replacement.refuse_superseded(claim)
+    hooks.wait_for_hooks(claim)
     breakers.check_keyed_breakers(claim)
     claim.integrations.check(claim)
     # Last, so that no job takes a permit and is then refused.

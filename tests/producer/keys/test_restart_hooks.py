@@ -97,14 +97,17 @@ def test_the_diagnosis_names_the_hook(export):
     assert f"on_failure hook, job #{hook.pk} (clean_up)" in diagnosis.reasons[0]
 
 
-def test_an_enqueue_after_the_end_does_not_wait(export, done):
+def test_an_enqueue_after_the_end_waits_too(export, done):
     old = export.enqueue("old")
     with running():
         old.cancel()
-    export.enqueue("new")
+    new = export.enqueue("new")
     run_jobs()
+    diagnosis = diagnose_row(ActiveJob.objects.get(pk=new.id), shows_errors=True, tenants=None)
+    run_hooks()
 
-    assert done == ["new"]
+    assert "on_failure hook" in diagnosis.reasons[0]
+    assert done == ["cleaned", "new"]
 
 
 def test_a_fallback_does_not_wait_for_the_hook(export):
@@ -127,7 +130,7 @@ def test_a_fallback_of_a_deleted_job_is_not_taken_for_its_hook(export, done):
         noop.using(after_failed=old, after=new).enqueue()
     assert operations.purge(old).purged
     operations.resume("later")
-    run_jobs()
+    run_hooks()
 
     assert get_job(new.id).status == "completed"
 

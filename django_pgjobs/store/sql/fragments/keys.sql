@@ -73,32 +73,32 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
 -- on_failure hook, which could undo the predecessor's work. The predecessor's outcome decides about the hook.
 @is_unfinished(@predecessor_of(@job))
 
--- hooks_of_parents(id): `parent_id` and `hook_id` of each on_failure hook that a job's parents have enqueued since.
+-- awaited_hook(job): the id of the unfinished on_failure hook that `job.predecessor_id` has enqueued since, or null.
 -- Once a parent is deleted, its outcome is saved in all of its dependencies, so each would look like a hook.
 (
-    SELECT own.parent_id, hook.job_id AS hook_id
+    SELECT max(hook.job_id)
     FROM job_dependencies AS own
     JOIN job_dependencies AS hook ON hook.parent_id = own.parent_id AND hook.job_id > own.job_id
-    WHERE own.job_id = @id
+    WHERE own.job_id = @job.id
+        AND own.parent_id = @job.predecessor_id
         AND own.status IS NULL
         AND @is_hook(hook)
+        AND @is_unfinished(hook.job_id)
 )
 
--- awaited_hook(job): the id of the unfinished on_failure hook of `job.predecessor_id`, or null.
-(
-    SELECT max(found.hook_id)
-    FROM @hooks_of_parents(@job.id) AS found
-    WHERE found.parent_id = @job.predecessor_id
-        AND @is_unfinished(found.hook_id)
-)
+-- hooks_of_key(job): the gate under which job_places lists the on_failure hooks of cancelled jobs with a row's key.
+('hook ' || @gate_of_key(@job))
 
--- waits_for_hook(job): whether a job that is blocked at a parent's gate waits there for its awaited_hook.
--- An ordinary parent is older than the job, which saves the lookup.
+-- waits_for_hook(job): whether a job that is blocked at a parent's gate waits there for the hook of a cancelled job.
+-- It has no dependency on that hook. Only a job with a key waits for one, which saves the lookups.
 (
-    @parent_of_gate(@job.held_by) > @job.id
+    @has_key(@job)
+    AND NOT EXISTS (
+        SELECT FROM job_dependencies AS own WHERE own.job_id = @job.id AND own.parent_id = @parent_of_gate(@job.held_by)
+    )
     AND EXISTS (
-        SELECT FROM @hooks_of_parents(@job.id) AS found
-        WHERE found.hook_id = @parent_of_gate(@job.held_by)
+        SELECT FROM job_dependencies AS hook
+        WHERE hook.job_id = @parent_of_gate(@job.held_by) AND hook.wants = 'failure' AND @is_hook(hook)
     )
 )
 
