@@ -312,7 +312,7 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
     if not is_outdated:
         return None
     owner = StepCipher(row.job_id, row.tenant_id)
-    return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
+    return owner.reencrypt(row.name, stored)
 
 
 def _result_and_log_changes(table: ValueTable, current_pass: _Pass) -> Iterator[Change]:

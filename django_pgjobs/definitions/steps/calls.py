@@ -62,7 +62,7 @@ from ..retries import (
 )
 from .journal import Journal
 from .records import StepRetry
-from .values import encode_within_size_limit
+from .values import encode_step_result
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -146,7 +146,7 @@ class Call:
                 "no atomic=True: async code has no transactions."
             )
         try:
-            return encode_within_size_limit(value, "result")
+            return encode_step_result(value)
         except InvalidPayload as error:
             # Note that the function's work is done although its result is lost. That doesn't apply
             # to an atomic step, whose work is rolled back.

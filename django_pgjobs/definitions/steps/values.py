@@ -1,6 +1,10 @@
 """The names and stored values of steps and messages.
 
 Values are encrypted like a job's arguments.
+
+If a step's result has safe text, as from ``format_html()``, its JSON is followed by *flags*: a tab
+for each safe string and a space for each other one, in the order of safe_text.py. JSON parsers
+skip whitespace, so 0.14.4 reads plain text, and whatever overwrites the result removes its flags.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from ...parsing import short_repr
 from ..arguments.encryption import ENCRYPTED_MARK, decrypt_arguments, encrypt_arguments
 from ..arguments.guards import unguard_value
 from ..arguments.payloads import decode_stored, encode_bounded
+from ..arguments.safe_text import find_safe_text, may_have_safe_text, with_safe_text
 from ..registry import registry
 from ..validation import MAX_NAME_BYTES, is_text
 
@@ -37,7 +42,11 @@ class StepCipher:
         if not encrypts:
             return text
         encrypted = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
-        return json.dumps(encrypted[name])
+        return json.dumps(encrypted[name]) + _read_flags(text)
+
+    def reencrypt(self, name: str, stored: str) -> str:
+        """Return a stored value, encrypted with the current key. Raises as ``decrypt`` does."""
+        return self.encrypt(name, json.dumps(self.decrypt(name, stored)) + _read_flags(stored))
 
     def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value as parsed JSON, decrypted if necessary.
@@ -52,7 +61,9 @@ class StepCipher:
 
     def read(self, name: str, stored: str) -> Any:
         """Return a stored value, decrypted and decoded. Raises as ``decrypt`` does."""
-        return decode_stored(self.decrypt(name, stored))
+        value = decode_stored(self.decrypt(name, stored))
+        positions = [position for position, flag in enumerate(_read_flags(stored)) if flag == "\t"]
+        return with_safe_text(value, positions) if positions else value
 
     @property
     def _binding(self) -> dict[str, Any]:
@@ -76,6 +87,18 @@ def encode_within_size_limit(value: Any, what: str) -> str:
     """Encode a step's result or a message, or raise InvalidPayload, which calls it ``what``."""
     limit = get_settings().max_payload_bytes
     return encode_bounded(value, what, limit, "that PGJOBS['MAX_PAYLOAD_BYTES'] allows")
+
+
+def encode_step_result(value: Any) -> str:
+    """Encode what a step's function has returned, with its flags, or raise InvalidPayload."""
+    text = encode_within_size_limit(value, "result")
+    safe = set(find_safe_text(value) if may_have_safe_text([value]) else ())
+    count = max(safe, default=-1) + 1
+    return text + "".join("\t" if position in safe else " " for position in range(count))
+
+
+def _read_flags(text: str) -> str:
+    return text[len(text.rstrip(" \t")) :]
 
 
 def name_problem(name: object) -> str | None:
