@@ -22,9 +22,11 @@ from ..definitions.attempts.submitted_calls import parent_job
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
 from ..schema.job_meta import (
+    ACTIVE_ZONE,
     ANCESTORS,
     DATA,
     KEY_ORDER,
+    LANGUAGE,
     OVERRULED,
     PARENT_TAGS,
     SAFE_TEXT,
@@ -35,6 +37,7 @@ from ..schema.job_meta import (
     parse_meta,
 )
 from ..sentry import find_reporter
+from .keys.scheduled_periods import describe_source_run
 from .options import MAX_TAGS, EnqueueOptions
 
 #: The most nested workflows to record for a child. Without a bound the list could grow forever,
@@ -74,7 +77,7 @@ def encode_meta(
         inherited = _tag_entries(parent, options.tags, is_shared=bool(is_shared))
         # A call in an executor's thread is no part of the workflow that has submitted it.
         lineage = _lineage(parent) if parent is running_job() else {}
-        entries = {**entries, **lineage, **inherited}
+        entries = {**entries, **lineage, **inherited, **describe_source_run(parent)}
     # KEEP_LANGUAGE may also be "jobs", which leaves out the tasks of other frameworks.
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (entries or options.tags or options.meta or conf.meta_processors or keeps_language):
@@ -116,8 +119,17 @@ def meta_with_safe_text(meta: str | None, marks: Marks) -> str | None:
 
 def meta_for_payload_of(meta: str | None, source: str | None) -> str | None:
     """Return the JSON meta of a job that takes the payload of a job whose meta is ``source``."""
-    entries = {key: value for key, value in parse_meta(meta).items() if key not in _OF_PAYLOAD}
-    entries |= {key: value for key, value in parse_meta(source).items() if key in _OF_PAYLOAD}
+    return _take_entries(meta, source, _OF_PAYLOAD)
+
+
+def meta_for_replacement(meta: str | None, source: str | None) -> str | None:
+    """Like ``meta_for_payload_of``, for a later enqueue, whose locale comes with its arguments."""
+    return _take_entries(meta, source, (*_OF_PAYLOAD, LANGUAGE, ACTIVE_ZONE))
+
+
+def _take_entries(meta: str | None, source: str | None, keys: tuple[str, ...]) -> str | None:
+    entries = {key: value for key, value in parse_meta(meta).items() if key not in keys}
+    entries |= {key: value for key, value in parse_meta(source).items() if key in keys}
     return encode(entries) if entries else None
 
 

@@ -397,9 +397,9 @@ CROSS JOIN LATERAL (
         AND job.status <> 'cancelled'
     LIMIT 1
 ) AS latest
--- Skip jobs that already have the latest arguments, or a blocked job would be unblocked and claimed in a loop.
-WHERE (latest.payload, coalesce(latest.meta ->> 'key_order', '')) <> (
-    SELECT jobs_active.payload, coalesce(jobs_active.meta ->> 'key_order', '')
+-- Skip jobs that already have the latest arguments and locale, or a blocked job would be unblocked and claimed in a loop.
+WHERE jsonb_build_array(latest.payload, latest.meta -> 'key_order', latest.meta -> 'language', latest.meta -> 'active_zone') <> (
+    SELECT jsonb_build_array(payload, meta -> 'key_order', meta -> 'language', meta -> 'active_zone')
     FROM jobs_active
     WHERE jobs_active.id = outdated.id
 )

@@ -341,7 +341,7 @@ FROM superseded
 -- ids               bigint[]       locked by the caller, each once
 -- payloads          jsonb[]        of the same length, as all that follow
 -- payload_versions  smallint[]
--- metas             jsonb[]        only `key_order`, `safe_text`, `previous_run` and `reruns` are used; null for none
+-- metas             jsonb[]        only the entries that `given` names are used; null for none
 -- scheduled_at      timestamptz[]  null for the delay from now
 -- delays            interval[]     null for none
 -- expires_at        timestamptz[]  null for expires_in
@@ -374,6 +374,8 @@ WITH given AS MATERIALIZED (
         jsonb_strip_nulls(jsonb_build_object(
             'key_order', wanted.meta -> 'key_order',
             'safe_text', wanted.meta -> 'safe_text',
+            'language', wanted.meta -> 'language',
+            'active_zone', wanted.meta -> 'active_zone',
             'reruns', coalesce(wanted.meta -> 'reruns', @time_note(job.enqueued_for)),
             'previous_run', CASE WHEN wanted.meta -> 'previous_run' = job.previous_run THEN job.previous_run END,
             'expires_in', CASE WHEN wanted.sets_expiry THEN extract(epoch FROM wanted.expires_in)::float8 ELSE job.expires_in END
@@ -444,7 +446,10 @@ changed AS (
     UPDATE jobs_active AS job
     SET payload = given.payload,
         payload_version = given.payload_version,
-        meta = nullif(coalesce(job.meta - 'key_order' - 'safe_text' - 'previous_run' - 'reruns' - 'expires_in', '{}') || given.meta, '{}'),
+        meta = nullif(
+            coalesce(job.meta - '{key_order,safe_text,language,active_zone,previous_run,reruns,expires_in}'::text[], '{}') || given.meta,
+            '{}'
+        ),
         scheduled_at = given.scheduled_at,
         expires_at = CASE
             WHEN given.sets_expiry THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)

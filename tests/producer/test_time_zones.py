@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from datetime import UTC
+from functools import partial
 
 import pytest
-from django.utils import timezone
+from django.utils import timezone, translation
 
-from django_pgjobs import get_job
+from django_pgjobs import enqueue_many, get_job
 from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.testing import run_jobs
+from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 
 pytestmark = pytest.mark.django_db
@@ -52,10 +53,51 @@ def test_each_job_runs_in_the_zone_of_its_enqueue(declare, handler):
     assert results(*handles) == [TOKYO, SITE, "UTC"]
 
 
-@pytest.mark.parametrize("zone", [SITE, timezone.get_fixed_timezone(90)], ids=str)
-def test_the_default_zone_and_one_without_a_name_are_not_stored(zone):
-    with timezone.override(zone):
+def test_the_default_zone_is_not_stored():
+    with timezone.override(SITE):
         assert noop.prepare().row.meta is None
+
+
+def test_a_job_and_its_clone_keep_a_fixed_offset(declare):
+    @declare
+    def job():
+        return timezone.localtime().strftime("%z %Z")
+
+    original = enqueue_in(timezone.get_fixed_timezone(-90), job)
+
+    assert results(original, clone(None, original.id)) == ["-0130 -0130"] * 2
+
+
+@pytest.fixture
+def remind(declare):
+    def read_locale():
+        return [translation.get_language(), read_zone()]
+
+    return partial(declare, read_locale, unique_by=[])
+
+
+@pytest.mark.parametrize("locale", [["fr", "Europe/Paris"], ["en-us", SITE]], ids=str)
+@pytest.mark.parametrize("how", ["replace", "debounce", "one call"])
+def test_new_arguments_bring_their_callers_locale(remind, how, locale):
+    job = remind(debounce="1s") if how == "debounce" else remind().using(replace=True)
+    with translation.override("de"), timezone.override(TOKYO):
+        first = job.prepare()
+    with translation.override(locale[0]), timezone.override(locale[1]):
+        second = job.prepare()
+
+    for call in [[first, second]] if how == "one call" else [[first], [second]]:
+        handle, *_ = enqueue_many(call)
+    advance(1)
+
+    assert results(handle) == [locale]
+
+
+def test_a_duplicate_leaves_the_locale_alone(remind):
+    job = remind()
+    handle = enqueue_in(TOKYO, job)
+    enqueue_in("Europe/Paris", job)
+
+    assert results(handle) == [["en-us", TOKYO]]
 
 
 def test_a_site_that_does_not_keep_the_language_does_not_keep_the_zone(declare, settings):

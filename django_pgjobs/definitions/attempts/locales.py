@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from datetime import UTC
+from datetime import UTC, timedelta, tzinfo
+from datetime import timezone as fixed_offset
 from typing import Any
 
 from django.conf import settings
@@ -13,24 +14,23 @@ from django.utils import timezone, translation
 from ...schema.job_meta import ACTIVE_ZONE, LANGUAGE, read_meta_entry
 
 
-def describe_locale() -> dict[str, str]:
+def describe_locale() -> dict[str, Any]:
     """Return the entries for a new job's meta. A default needs no activation, so it has none."""
-    entries = {}
+    entries: dict[str, Any] = {}
     language = translation.get_language() if settings.USE_I18N else None
     if language is not None and language != settings.LANGUAGE_CODE:
         entries[LANGUAGE] = language
-    zone: object = timezone.get_current_timezone()
-    # A fixed offset has no IANA name.
-    zone_name = "UTC" if zone is UTC else getattr(zone, "key", None)
-    if zone_name is not None and zone_name != settings.TIME_ZONE:
-        entries[ACTIVE_ZONE] = zone_name
+    zone = _describe_zone(timezone.get_current_timezone())
+    if zone is not None and zone != settings.TIME_ZONE:
+        entries[ACTIVE_ZONE] = zone
     return entries
 
 
 @contextmanager
 def override_locale(meta: Mapping[str, Any]) -> Iterator[None]:
     """Run the block with the locale in ``meta``, so that its new jobs don't get the caller's."""
-    with translation.override(meta.get(LANGUAGE)), timezone.override(meta.get(ACTIVE_ZONE)):
+    zone = _read_zone(meta[ACTIVE_ZONE]) if ACTIVE_ZONE in meta else None
+    with translation.override(meta.get(LANGUAGE)), timezone.override(zone):
         yield
 
 
@@ -39,4 +39,20 @@ def activate_locale(meta: str) -> None:
     if (language := read_meta_entry(meta, LANGUAGE)) is not None:
         translation.activate(language)
     if (zone := read_meta_entry(meta, ACTIVE_ZONE)) is not None:
-        timezone.activate(zone)
+        timezone.activate(_read_zone(zone))
+
+
+def _describe_zone(zone: tzinfo) -> str | list[Any] | None:
+    """Return a zone's IANA name, or the seconds and the label of a fixed offset."""
+    if zone is UTC:
+        return "UTC"
+    if isinstance(zone, fixed_offset):
+        return [zone.utcoffset(None).total_seconds(), zone.tzname(None)]
+    return getattr(zone, "key", None)
+
+
+def _read_zone(stored: str | list[Any]) -> str | tzinfo:
+    if isinstance(stored, str):
+        return stored
+    seconds, label = stored
+    return fixed_offset(timedelta(seconds=seconds), label)

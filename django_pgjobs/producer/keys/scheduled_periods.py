@@ -2,7 +2,8 @@
 
 Say that a daily schedule's job enqueues a report with ``unique_for`` of one day. Yesterday it did
 so at 6:00:05, and today at 6:00:03. If the key were held for two more seconds, today's enqueue
-would return yesterday's report.
+would return yesterday's report. The same goes for the jobs that the run has led to, as in a
+fan-out with one job for each customer.
 
 Every other period keeps its full length. One that spans several runs is meant to drop some, and a
 shorter one is meant to keep a late run apart from the next.
@@ -16,13 +17,16 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from itertools import islice, pairwise
 from statistics import median_high
-from typing import Final
+from typing import Any, Final
 
 from django.db import DatabaseError, transaction
+from django.utils.connection import ConnectionDoesNotExist
 
-from ...definitions.attempts.context import running_job
+from ...definitions.attempts.context import JobContext, claimed_meta
+from ...definitions.attempts.submitted_calls import parent_job
 from ...definitions.schedules.timetables import read_timetable
 from ...exceptions import InvalidSchedule
+from ...schema.job_meta import SCHEDULE, SLOT, SOURCE_RUN
 from ...store.enqueue import NewJob
 from ...store.keys import key_policies
 
@@ -33,20 +37,30 @@ _TOLERANCE: Final = 0.1
 _SAMPLED_TIMES: Final = 5
 
 
+def describe_source_run(parent: JobContext) -> dict[str, Any]:
+    """Return the entry for a child's meta that names the schedule's run behind it, if any."""
+    meta = claimed_meta(parent)
+    # A run that an operator has started has no scheduled time.
+    if SCHEDULE in meta and meta.get(SLOT):
+        # The schedule is on the shard of its own job.
+        return {SOURCE_RUN: [parent.database, parent.tenant_id, meta[SCHEDULE], meta[SLOT]]}
+    return {SOURCE_RUN: meta[SOURCE_RUN]} if SOURCE_RUN in meta else {}
+
+
 def find_period_ends(jobs: Sequence[NewJob]) -> list[datetime | None] | None:
     """Return the scheduled time at which each job's period ends, or None for its full length.
 
-    The whole result is None unless a schedule's run is enqueueing the jobs.
+    The whole result is None unless a schedule's run has led to the enqueue.
     """
-    running = running_job()
-    # A job has a slot if a schedule has enqueued it. slot.at is its scheduled time.
-    if running is None or (slot := running.slot) is None or slot.at is None:
+    parent = parent_job()
+    if parent is None or not (entry := describe_source_run(parent)):
         return None
-    # The schedule is on the shard of its own job.
-    later = _read_next_times(running.database, slot.schedule, running.tenant_id, slot.at)
+    alias, tenant_id, schedule, slot = entry[SOURCE_RUN]
+    scheduled_at = datetime.fromisoformat(slot)
+    later = _read_next_times(alias, schedule, tenant_id, scheduled_at)
     if not later:
         return None
-    gaps = [second - first for first, second in pairwise((slot.at, *later))]
+    gaps = [second - first for first, second in pairwise((scheduled_at, *later))]
     longest = min(median_high(gaps), gaps[0] / (1 - _TOLERANCE))
     periods: list[timedelta] = [policy.period for policy in key_policies(jobs)]
     return [later[0] if gaps[0] <= period <= longest else None for period in periods]
@@ -61,7 +75,7 @@ def _read_next_times(
     # Models aren't loaded yet when this module is imported.
     from ...models import CronSchedule  # noqa: PLC0415
 
-    with suppress(DatabaseError, InvalidSchedule):
+    with suppress(ConnectionDoesNotExist, DatabaseError, InvalidSchedule):
         rows = CronSchedule.objects.using(alias).filter(name=schedule, tenant_id=tenant_id)
         # A missing privilege must not abort the caller's transaction.
         with transaction.atomic(using=alias):

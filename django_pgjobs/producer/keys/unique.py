@@ -27,7 +27,7 @@ from ...store.gates.dependencies import Dependency
 from ..enqueue_requests import EnqueueRequest, job_rows
 from ..guards.unapplied import warn_if_replace_ignored_options, warn_unapplied
 from ..inserting import insert_or_find, protect_returned_jobs
-from ..meta import meta_for_payload_of
+from ..meta import meta_for_replacement
 from ..options import EnqueueOptions
 from .debounce import enqueue_debounced
 from .hidden_duplicates import check_for_hidden_duplicates
@@ -243,7 +243,7 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
         first,
         payload=later.payload,
         payload_version=later.payload_version,
-        meta=meta_for_payload_of(meta, later.meta),
+        meta=meta_for_replacement(meta, later.meta),
         group_key=later.group_key or first.group_key,
         key_policy=replace(
             policy,

@@ -19,13 +19,16 @@ HOUR = timedelta(hours=1)
 def run_late(declare, request):
     """Return a function that runs a daily schedule late, and returns the job that it enqueues."""
 
-    def run(unique_for, *, late):
+    def run(unique_for, *, late, depth=0):
         @declare(unique_for=unique_for)
         def digest(): ...
 
         @declare
-        def send_digests():
-            digest.enqueue()
+        def send_digests(*, depth=depth):
+            if depth:
+                send_digests.enqueue(depth=depth - 1)
+            else:
+                digest.enqueue()
 
         name = request.node.name.replace("[", "-").replace("]", "")
         due_at = (datetime.now(UTC) - late).replace(second=0, microsecond=0)
@@ -40,8 +43,9 @@ def run_late(declare, request):
     return run
 
 
-def test_a_late_run_holds_the_key_until_the_next_scheduled_time(run_late):
-    digest = run_late(24 * HOUR, late=2 * HOUR)
+@pytest.mark.parametrize("depth", [0, 2], ids=["run", "fan-out"])
+def test_a_late_run_holds_the_key_until_the_next_scheduled_time(run_late, depth):
+    digest = run_late(24 * HOUR, late=2 * HOUR, depth=depth)
 
     advance(21.5 * HOUR)
     assert not digest.enqueue().created
@@ -58,8 +62,9 @@ def test_a_late_run_holds_the_key_until_the_next_scheduled_time(run_late):
         pytest.param(24, 50, id="catching-up"),
     ],
 )
-def test_any_other_period_keeps_its_length(run_late, hours, late):
-    digest = run_late(hours * HOUR, late=late * HOUR)
+@pytest.mark.parametrize("depth", [0, 1], ids=["run", "fan-out"])
+def test_any_other_period_keeps_its_length(run_late, hours, late, depth):
+    digest = run_late(hours * HOUR, late=late * HOUR, depth=depth)
 
     advance((hours - 0.5) * HOUR)
 
