@@ -202,12 +202,6 @@ class Life:
             return min(self.ended, max(self.runs[-1].owned_until, min(self.deadlines)))
         return self.ended if self.runs else min(self.ended, *self.deadlines)
 
-    @property
-    def may_be_doomed(self):
-        """Whether an enqueue may have taken its key, because its parents would cancel it."""
-        has_parents = self.creator.wants or self.inherited
-        return bool(has_parents) and self.status == "cancelled" and not self.runs
-
     def may_be_stopping(self, enqueue):
         """Return whether it may have been running, and asked to stop, during a call."""
         is_asked = any(one.was_running and one.began < enqueue.returned for one in self.cancels)
@@ -321,6 +315,31 @@ class History:
     def enqueues_with_key(self, enqueue):
         """Return all committed enqueues that have the key of an enqueue."""
         return [one for one in self.enqueues if one.identity and one.identity == enqueue.identity]
+
+    def may_be_doomed(self, life, moment):
+        """Return whether an enqueue may have taken a job's key by then, because of its parents."""
+        is_cancelled = life.status == "cancelled" and not life.runs
+        return is_cancelled and self._may_need_a_failed_job(life, moment, {life.job})
+
+    def _may_need_a_failed_job(self, life, moment, seen):
+        # The ledger doesn't say which parents a job has inherited.
+        if "after" in life.inherited:
+            return True
+        parents = life.creator.parents if life.creator.wants == "after" else []
+        needed = [one for one in self.enqueues if one.job in parents or one.batch in parents]
+        jobs = {one.job for one in needed} & self.jobs.keys()
+        # A job that supersedes another takes over its dependents.
+        replaced = [one for job in jobs for one in self.jobs[job] if one.is_superseded]
+        jobs |= {new.job for old in replaced for new in self.lives_with_key(old.creator)}
+        return any(
+            (parent.has_failed and parent.ended < moment)
+            or any(cancel.began < moment for cancel in parent.cancels)
+            # A parent that retention has deleted counts as failed.
+            or self.backdated.get(job, inf) < moment
+            or self._may_need_a_failed_job(parent, moment, seen | jobs)
+            for job in jobs - seen
+            for parent in self.jobs[job]
+        )
 
     def group_of(self, life):
         """Return the group of a job, or None if new arguments may have moved it to another."""

@@ -215,9 +215,21 @@ def one_hook_for_each_unsuccessful_end(history):
             life for life in lives if life.has_failed and not (life.is_unneeded or life.done_by)
         ]
         ends = len(failures) if lives[0].creator.kind.has_hook else 0
-        exempt = sum(bool(life.may_have_ended_first or life.next) for life in failures)
+        exempt = sum(
+            life.may_have_ended_first or _may_have_lost_its_hook(history, life)
+            for life in failures
+        )
         if not ends - exempt <= counts[job] <= ends:
             yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"
+
+
+def _may_have_lost_its_hook(history, life):
+    """Return whether a hook was cancelled for a redrive while this job was being redriven."""
+    return life.next is not None and any(
+        line.message == "Not run, because the job that had failed was redriven."
+        and life.next.began <= line.ended_at <= life.next.committed
+        for line in history.events("finished", status="cancelled")
+    )
 
 
 def _failed_calls(history):

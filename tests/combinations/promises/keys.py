@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from itertools import combinations
+from itertools import combinations, permutations
 from math import inf
 
 
 def key_never_has_two_waiting_jobs(history):
     """A unique key never has two jobs that have not started."""
     lives = [life for life in history.lives if life.creator.takes_key and not life.may_be_spare]
-    lives = [life for life in lives if not life.may_be_doomed]
     for pair in combinations(lives, 2):
         first, second = sorted(pair, key=lambda life: life.written)
         is_always_written = second.creator.wants and second.generation == 0
         if first.creator.identity == second.creator.identity and not is_always_written:
             since = max(first.committed, second.committed)
-            if since < min(first.waiting_until, second.waiting_until):
+            may_have_yielded = any(
+                old.began < new.written and history.may_be_doomed(old, new.written)
+                for old, new in permutations(pair)
+            )
+            if since < min(first.waiting_until, second.waiting_until) and not may_have_yielded:
                 yield first, second
 
 
@@ -275,7 +278,8 @@ def _holders(history, enqueue):
         )
         is_unfinished = is_earlier and life.holds_key_until > enqueue.returned
         may_yield = may_be_taken_over or life.may_be_stopping(enqueue) or life.may_be_spare
-        if life.creator.takes_key and is_unfinished and not (may_yield or life.may_be_doomed):
+        may_yield = may_yield or history.may_be_doomed(life, enqueue.returned)
+        if life.creator.takes_key and is_unfinished and not may_yield:
             yield life
 
 
