@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from standardwebhooks import Webhook
 
-from django_pgjobs.models import ActiveJob, JobAttempt
+from django_pgjobs.definitions.arguments.removal import REMOVED
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.outbox import deadlines, publish
 from django_pgjobs.outbox.http_requests import URLLIB3_HOOKS
 from django_pgjobs.outbox.targets import get_target
@@ -173,6 +174,8 @@ def test_credentials_in_the_url_are_sent(configure, receiver):
 
     deliver(receiver.url(200).replace("//", "//shop:p%40ss%C3%A4@"))
 
+    kept = CompletedJob.objects.get().payload["address"]
+    assert kept == receiver.url(200).replace("//", f"//shop:{REMOVED}@")
     ((headers, _),) = receiver.requests
     assert headers["authorization"] == f"Basic {base64.b64encode('shop:p@ssä'.encode()).decode()}"
 

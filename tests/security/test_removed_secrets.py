@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pytest
@@ -25,7 +26,13 @@ from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import handlers
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding, end_attempts, record_job
+from django_pgjobs.store.finish import (
+    Success,
+    UnsuccessfulEnding,
+    complete_jobs,
+    end_attempts,
+    record_job,
+)
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.tasks import task
 from tests.producer.attempts import running
@@ -34,6 +41,7 @@ from tests.store.calls import WORKER, claim_jobs
 pytestmark = pytest.mark.django_db
 
 SECRET = "hunter2"
+LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 
 
 @dataclass
@@ -185,12 +193,62 @@ def test_the_hook_and_the_redrive_of_a_dead_job_get_its_password(declare, calls)
     assert SECRET not in str(list(CompletedJob.objects.values()))
 
 
-def test_a_debounced_job_keeps_the_arguments_that_an_earlier_one_may_get(make):
-    handle = make(debounce="1s", unique_by=[]).enqueue(password=SECRET)
+def test_a_debounced_job_keeps_no_password(make, calls):
+    connect = make(debounce="1s", unique_by=[])
+    connect.enqueue(password="old")
+    handle = connect.enqueue(password=SECRET)
     advance("2s")
     run_jobs()
 
-    assert kept(handle) == {"password": SECRET}
+    assert (calls, kept(handle)) == ([{"password": SECRET}], {"password": REMOVED})
+
+
+@pytest.mark.parametrize(
+    ("claim", "password"),
+    [
+        ({"started_at": None}, SECRET),
+        ({"locked_by": "other"}, SECRET),
+        ({"locked_by": "other", "locked_at": LONG_AGO, "started_at": LONG_AGO}, REMOVED),
+        ({"locked_by": WORKER}, REMOVED),
+    ],
+    ids=["waits", "may be blocked", "runs for long", "was admitted"],
+)
+def test_a_password_stays_only_while_an_earlier_debounced_job_may_need_it(make, claim, password):
+    connect = make(debounce="1s", unique_by=[])
+    jobs = []
+    for value in ("old", SECRET):
+        connect.enqueue(password=value)
+        ActiveJob.objects.exclude(status="running").update(status="pending", scheduled_at=LONG_AGO)
+        jobs += claim_jobs(connection).jobs
+    earlier, job = jobs
+    ActiveJob.objects.filter(pk=earlier.id).update(**claim)
+    cleaned = clean_arguments_of("connect", job.payload)
+    success = Success(job.id, job.fence_token, None, cleaned_arguments=cleaned)
+
+    complete_jobs(connection, [success], worker_id=WORKER)
+
+    assert kept(job) == {"password": password}
+
+
+@pytest.mark.parametrize(
+    ("url", "stored"),
+    [
+        ("https://ann:p@ss@crm.example/a?b=c:d@e", f"https://ann:{REMOVED}@crm.example/a?b=c:d@e"),
+        ("redis://:hunter2@cache", f"redis://:{REMOVED}@cache"),
+        ("https://crm.example:8000/@ann", None),
+        ("https://crm.example:8000?to=ann@example.com", None),
+        ("ssh://git@crm.example:22/a", None),
+        ("Write https://user:password@host to log in.", None),
+    ],
+)
+def test_a_url_loses_only_its_password(make, calls, url, stored):
+    connect = make()
+    handle = connect.enqueue(urls=[url])
+    run_jobs()
+
+    assert (calls, kept(handle)) == ([{"urls": [url]}], {"urls": [stored or url]})
+    with pytest.raises(InvalidPayload) if stored else nullcontext():
+        connect.enqueue(**kept(handle))
 
 
 def test_an_argument_that_is_encrypted_meanwhile_stays_encrypted(declare, settings):

@@ -1,8 +1,9 @@
 """Remove passwords and API keys from the arguments that a completed job leaves in the history.
 
-Only text is removed, and only by its name. The names are fewer than those that cause a warning
-(secret_values.py): a ``page_token`` or a payment's ``authorization`` is an id, which clones and
-queries need. ``redact`` alone removes nothing, because an erasure must still find personal data.
+Only text is removed: by its name, or as the password of a URL. The names are fewer than those that
+cause a warning (secret_values.py): a ``page_token`` or a payment's ``authorization`` is an id,
+which clones and queries need. ``redact`` alone removes nothing, because an erasure must still find
+personal data.
 
 Dead and cancelled jobs keep everything, since their hooks and redrives run with it.
 """
@@ -26,8 +27,14 @@ if TYPE_CHECKING:
 #: Replaces a secret. It is stored, so it can't change.
 REMOVED: Final = "[removed when the job completed]"
 
-#: Occurs in JSON that has that placeholder as a whole string.
-REMOVED_MARK: Final = encode(REMOVED)
+#: Occurs in JSON that has that placeholder as a whole string, or as the password of a URL.
+_PLACEHOLDER: Final = re.compile(rf'"{re.escape(REMOVED)}"|:{re.escape(REMOVED)}@')
+
+#: The start of a URL up to its host. As for urlsplit(), the password ends at the last "@".
+_URL_WITH_PASSWORD: Final = re.compile(r"\A([A-Za-z][\w+.-]*://[^\s/?#:]*:)[^\s/?#]+@")
+
+#: Occurs in JSON that may have such a URL.
+_USER_AND_PASSWORD: Final = re.compile(r'://[^\s/?#:"]*:[^\s/?#]+@')
 
 #: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and ``password1``.
 _NAME: Final = re.compile(
@@ -61,12 +68,19 @@ def clean_arguments(payload: str, definition: JobDefinition | None) -> str | Non
     for key in _END_OF_KEY.finditer(payload):
         if _NAME.search(payload, key.start() - _LONGEST_NAME, key.start()):
             return _clean_payload(payload, parameters, redacted)
+    if "://" in payload and _USER_AND_PASSWORD.search(payload):
+        return _clean_payload(payload, parameters, redacted)
     return None
 
 
 def clean_arguments_of(job_name: str, payload: str) -> str | None:
     """Like ``clean_arguments``, for a job that completes outside its own attempt."""
     return clean_arguments(payload, registry.peek(job_name))
+
+
+def has_placeholder(payload: str) -> bool:
+    """Return whether a secret was removed from some JSON."""
+    return _PLACEHOLDER.search(payload) is not None
 
 
 def _clean_payload(
@@ -101,8 +115,11 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
         return {key: _clean(part, key, redacted) for key, part in value.items()}
     if isinstance(value, list):
         return [_clean(part, name, redacted) for part in value]
-    is_text = isinstance(value, str) and value != ""
-    return REMOVED if is_text and _is_secret(name, redacted) else value
+    if not isinstance(value, str) or value == "":
+        return value
+    if _is_secret(name, redacted):
+        return REMOVED
+    return _URL_WITH_PASSWORD.sub(rf"\1{REMOVED}@", value)
 
 
 def _clean_positional(args: Any, parameters: Sequence[str], redacted: Collection[str]) -> Any:

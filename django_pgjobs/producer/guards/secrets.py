@@ -11,7 +11,7 @@ from ...conf import get_settings
 from ...definitions.arguments.encryption import encrypt_arguments
 from ...definitions.arguments.payloads import encode
 from ...definitions.arguments.protection import names_to_encrypt
-from ...definitions.arguments.removal import REMOVED_MARK
+from ...definitions.arguments.removal import REMOVED, has_placeholder
 from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
 from ...definitions.arguments.task_arguments import name_arguments
 from ...definitions.definition import JobDefinition
@@ -37,7 +37,7 @@ def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int
             Or it comes from a completed job, and has the placeholder for a removed secret.
         ImproperlyConfigured: there is no key to encrypt with.
     """
-    if REMOVED_MARK in payload:
+    if REMOVED in payload:
         _refuse_removed_secret(payload, definition)
     conf = get_settings()
     encrypts_by_default = conf.encrypt and definition.encrypt is None
@@ -97,7 +97,7 @@ def warn_of_secret(job_name: str, name: str) -> None:
 
 def _refuse_removed_secret(payload: str, definition: JobDefinition) -> None:
     for name, value in definition.by_name(json.loads(payload)).items():
-        if REMOVED_MARK in encode(value):
+        if has_placeholder(encode(value)):
             raise InvalidPayload(
                 f"The argument {name!r} of {definition.name} comes from a completed job, whose "
                 "passwords and API keys were removed. Pass the real value again.",

@@ -6,13 +6,30 @@
 -- completed_columns(job, cleaned): like kept_columns, with the arguments in `cleaned`, which lack their secrets.
 @job.@KEPT EXCLUDE (payload),
 CASE
-    -- A waiting job may still get the arguments of a debounced job that has completed. See lock_outdated.
-    WHEN @cleaned IS NULL OR @is_debounced(@job) THEN @job.payload
+    WHEN @cleaned IS NULL THEN @job.payload
+    WHEN @is_debounced(@job) AND @owes_arguments(@job) THEN @job.payload
     -- An argument that was encrypted while the job ran stays encrypted.
     ELSE @job.payload || (@cleaned - ARRAY(
         SELECT argument.key FROM jsonb_each(@job.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
     ))
 END AS payload
+
+-- owes_arguments(job): whether lock_outdated may still copy a debounced job's arguments to an earlier job.
+-- A job that another worker has claimed within the last minute may yet be blocked, and then gets them too.
+EXISTS (
+    SELECT FROM job_places AS own
+    JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
+    WHERE own.gate = @job.meta ->> 'key_gate'
+        AND own.job_id = @job.id
+        AND (
+            SELECT other.started_at IS NULL
+                OR other.started_at = other.locked_at
+                    AND other.locked_at > statement_timestamp() - interval '1 minute'
+                    AND NOT (other.locked_by = @job.locked_by AND other.locked_at <= @job.locked_at) IS TRUE
+            FROM jobs_active AS other
+            WHERE other.id = earlier.job_id
+        )
+)
 
 -- move_to_history(jobs): insert the rows that the statement has deleted from jobs_active.
 -- They have kept_columns, and the columns of their outcome that are selected below. Follow this with
