@@ -1,8 +1,8 @@
 """The part of an erasure's search that matches arguments by name, such as ``customer_id=42``.
 
 An argument may be stored at the top of a payload, in a Django task's ``args`` or ``kwargs``, or in
-an outbox event's data. It may also be a field in an argument or a result: in a dict, or in a
-*typed* value, which is an object such as a dataclass.
+an outbox event's data, and ``upcast`` may rename it. It may also be a field in any other value of
+a job: in a dict, or in a *typed* value, which is an object such as a dataclass.
 
 A *subject* is what holds a value, such as ``("job", 7)``. A *doubtful* match may be someone else's
 data, so it is reported but not erased.
@@ -10,7 +10,9 @@ data, so it is reported but not erased.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
@@ -18,6 +20,7 @@ from django.db.models import F, JSONField, Q, QuerySet, Value
 from django.db.models.fields.json import KeyTransform
 
 from ...definitions.arguments.codec import TYPED, split_tag
+from ...definitions.arguments.payloads import decode_stored, encode_value
 from ...definitions.arguments.task_arguments import KWARGS
 from ...definitions.attempts.typed_results import is_typed
 from ...definitions.django_tasks import positional_values
@@ -60,9 +63,17 @@ class ArgumentSearch:
             Q(payload__contains=Value(arguments, JSONField())) for arguments in of_jobs + of_tasks
         ]
 
-    def list_field_patterns(self) -> list[str]:
-        """Return patterns for the JSON text of a row that may have an argument as a field."""
-        return [rf"(?:[:,] |\[)\{{.*{key}" for key in self._fields.list_key_patterns()]
+    @property
+    def key_pattern(self) -> str:
+        """Matches, ignoring case, JSON text that may have an argument as a field."""
+        return self._fields.key_pattern
+
+    def list_version_conditions(self, rows: QuerySet[Any]) -> Iterator[Q]:
+        """Yield conditions that select the rows with arguments of an earlier version."""
+        for name in rows.order_by().values_list("job_name", flat=True).distinct():
+            definition = self._load_definition(name)
+            if definition and definition.payload_version > 1:
+                yield Q(job_name=name, payload_version__lt=definition.payload_version)
 
     def find_in_any_spelling(self, rows: QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments by name, in plain text."""
@@ -79,13 +90,35 @@ class ArgumentSearch:
                 yield from (pk for pk, value in present if spellings.matches(value))
 
     def read_argument_dicts(
-        self, payload: Any, job_name: str, subject: Subject
+        self, payload: Any, row: Any, subject: Subject
     ) -> list[dict[str, Any]]:
-        """Return the arguments in a decrypted payload by name, in one dict for each place."""
+        """Return the arguments in a row's decrypted payload by name, in a dict for each place."""
         return [
-            *_argument_dicts_in(payload, job_name),
-            self._name_positional(payload, job_name, subject),
+            *_argument_dicts_in(payload, row.job_name),
+            self._name_positional(payload, row.job_name, subject),
+            self._upcast(payload, row, subject),
         ]
+
+    def _upcast(self, payload: Any, row: Any, subject: Subject) -> dict[str, Any]:
+        """Return the arguments of an earlier version under their current names."""
+        definition = self._load_definition(row.job_name) if self._wanted else None
+        if not (definition and isinstance(payload, dict)):
+            return {}
+        if row.payload_version >= definition.payload_version:
+            return {}
+        # The project's upcast may raise anything.
+        with suppress(Exception):
+            if definition.upcast:
+                current = definition.upcasted(decode_stored(payload), row.payload_version)
+                return dict(json.loads(encode_value(current, "arguments")))
+        # Nothing says what an argument that the handler doesn't have is called today.
+        former_names = payload.keys() - definition.call_signature.parameters.keys()
+        self._doubt_unnamed([payload[name] for name in former_names], subject)
+        return {}
+
+    def _doubt_unnamed(self, values: Sequence[Any], subject: Subject) -> None:
+        if any(spellings.matches(value) for _, spellings in self._wanted for value in values):
+            self.doubtful.add(subject)
 
     def _name_positional(self, payload: Any, job_name: str, subject: Subject) -> dict[str, Any]:
         """Return a Django task's arguments by name, if some were passed by position."""
@@ -95,8 +128,7 @@ class ArgumentSearch:
         if definition := self._load_definition(job_name):
             return definition.by_name(payload)
         # Without the task's code, nothing says which parameter has the value.
-        if any(spellings.matches(value) for _, spellings in self._wanted for value in args):
-            self.doubtful.add(subject)
+        self._doubt_unnamed(args, subject)
         return {}
 
     def is_in(self, argument_dicts: list[dict[str, Any]], subject: Subject) -> bool:
@@ -116,6 +148,13 @@ class ArgumentSearch:
         """Judge a result, given as decrypted and parsed JSON, by its fields."""
         judge = self._fields.judge_objects if is_typed(result) else self._fields.judge_dicts
         return judge(result)
+
+    def is_in_data(self, data: Any, subject: Subject, *, is_sure: bool = True) -> bool:
+        """Return whether a field in plain data matches. Unless ``is_sure``, it is doubtful."""
+        verdict = self._fields.judge_dicts(data) if self._wanted else Verdict.UNRELATED
+        return self.identifies_person(
+            verdict if is_sure else min(verdict, Verdict.DOUBTFUL), subject
+        )
 
     def identifies_person(self, verdict: Verdict, subject: Subject) -> bool:
         """Return whether the verdict on a subject is a match, and note it if it is doubtful."""

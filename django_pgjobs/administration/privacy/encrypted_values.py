@@ -23,6 +23,7 @@ from django.db.models import Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
 from ...definitions.arguments.codec import NOT_STORED_TAG
+from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...definitions.arguments.guards import unguard_value
 from ...definitions.arguments.payloads import WRAPPED_NOTICE, is_wrapped
 from ...definitions.attempts.encryption import (
@@ -39,8 +40,8 @@ from ...definitions.steps.values import StepCipher
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.jobs import id_of_completing_job
-from ...models.steps import JobStep
-from .paging import page_rows
+from ...models.steps import VALUE_COLUMNS, JobStep
+from .paging import page_rows, page_window
 
 _PAGE_SIZE: Final = 100
 
@@ -226,19 +227,62 @@ def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
             yield table.select_row(row), _decrypt_values(table, row)
 
 
-def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any] | None]]:
-    """Yield the id of each row's job or batch, and its results with objects or dicts.
+def read_typed_results(
+    rows: QuerySet[Any], key_pattern: str
+) -> Iterator[tuple[int, dict[int, Any] | None]]:
+    """Yield the id of each row's job or batch, and its results that may have such a key.
 
     The results are still encoded, and keyed by the id of the job that returned them. None means
     that the row is unreadable.
     """
     table = next(table for table in VALUE_TABLES if table.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
-    rows = table.with_values(rows).alias(_stored=Cast(column, TextField()))
-    # An object is stored as a dict too, and so is an encrypted value, which may hide either.
-    candidates = rows.filter(_stored__contains="{")
+    candidates = _select_candidates(table.with_values(rows), column, key_pattern)
     for row in page_rows(candidates, _PAGE_SIZE, table.key):
         yield getattr(row, table.key), _read_typed(table, row)
+
+
+def read_cursors(jobs: QuerySet[Any], key_pattern: str) -> Iterator[tuple[int, list[Any] | None]]:
+    """Like ``read_steps``, for cursors."""
+    rows = JobCursor.objects.filter(job_id__in=jobs.values("pk"))
+    for row in page_window(_select_candidates(rows, "cursor", key_pattern), _PAGE_SIZE):
+        try:
+            yield row.pk, [CURSOR.decrypt(row.pk, row.cursor)]
+        except DECRYPTION_ERRORS:
+            yield row.pk, None
+
+
+def read_steps(
+    jobs: QuerySet[Any], key_pattern: str | None = None
+) -> Iterator[tuple[int, list[Any] | None]]:
+    """Yield a job's id and the values of its steps and messages, or None if one is unreadable.
+
+    Without ``key_pattern``, only encrypted values are read. With it, so are those that may have
+    such a key, but not the results of other jobs that a step has waited for.
+    """
+    values_by_job = defaultdict[int, list[Any]](list)
+    for model, column in VALUE_COLUMNS:
+        rows = model.objects.filter(job_id__in=jobs.values("pk"))
+        if key_pattern and model is JobStep:
+            rows = rows.exclude(_IS_WAIT_FOR_JOBS)
+        stored = _select_candidates(rows, column, key_pattern)
+        for job_id, tenant, name, text in stored.values_list(
+            "job_id", "tenant_id", "name", column
+        ):
+            try:
+                values_by_job[job_id].append(StepCipher(job_id, tenant).decrypt(name, text))
+            except DECRYPTION_ERRORS:
+                yield job_id, None
+    yield from values_by_job.items()
+
+
+def _select_candidates(rows: QuerySet[Any], column: str, key_pattern: str | None) -> QuerySet[Any]:
+    """Return the rows whose column is encrypted, or matches the pattern."""
+    condition = Q(_stored__contains=ENCRYPTED_MARK)
+    if key_pattern:
+        condition |= Q(_stored__iregex=key_pattern)
+    candidates: QuerySet[Any] = rows.alias(_stored=Cast(column, TextField())).filter(condition)
+    return candidates
 
 
 def _read_typed(table: ValueTable, row: Any) -> dict[int, Any] | None:

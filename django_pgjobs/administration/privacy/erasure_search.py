@@ -8,7 +8,7 @@ argument files, and passes the values to the parts of the search: ``Texts`` matc
 - Each match is noted under its *subject*, a pair of a kind and an id, such as ``("job", 7)``.
 - A *doubtful* match may be someone else's data, so it is reported but not erased.
 - A *record* is a row that belongs to no job or schedule, such as an audit log entry.
-- The *fields* of the dicts and objects in arguments and results are searched like arguments.
+- The *fields* of the dicts and objects that a job stores are searched like arguments.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, Any, Final
 from django.db import models
 from django.db.models import Func, Q, Value
 from django.db.models.functions import Cast
+from django.utils.module_loading import import_string
 
 from ...conf import get_connection, get_shards
 from ...definitions.arguments.encryption import ENCRYPTED_MARK, decrypt_for_search
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.task_arguments import ARGS
-from ...definitions.steps.values import StepCipher
 from ...exceptions import (
     EncryptionKeyMissing,
     OperationError,
@@ -34,7 +34,7 @@ from ...exceptions import (
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
-from ...models.steps import VALUE_COLUMNS, JobStep
+from ...models.steps import JobStep
 from ...schema.job_data import (
     ATTEMPT,
     PART,
@@ -43,14 +43,29 @@ from ...schema.job_data import (
     location_for_table,
     locations_by_kind,
 )
-from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, SOURCE_TAGS, TAGS, TASK_ID, TENANT_KEY
+from ...schema.job_meta import (
+    DATA,
+    KEPT_FILES,
+    PARENT_TAGS,
+    SOURCE_TAGS,
+    TAGS,
+    TASK_ID,
+    TENANT_KEY,
+)
+from ...schema.mail_names import EMAIL_JOBS
 from ...states import SETTLE
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import filter_by_tenants
 from .argument_search import ArgumentSearch
 from .blanks import is_blank, is_blank_tag
-from .encrypted_values import read_encrypted, read_encrypted_copies, read_typed_results
+from .encrypted_values import (
+    read_cursors,
+    read_encrypted,
+    read_encrypted_copies,
+    read_steps,
+    read_typed_results,
+)
 from .field_search import Verdict
 from .paging import page_keys, page_window
 from .spellings import Spellings, spell_uuids
@@ -67,6 +82,9 @@ _WINDOW: Final = 10_000
 
 #: In the text of a row, the start of a Django task's positional arguments, if it has any.
 _HAS_POSITIONAL: Final = rf'"{ARGS}": [[{{][^]]'
+
+#: In the text of a row, what precedes a key that isn't at the top level.
+_NESTED: Final = r"(?:[:,] |\[)\{.*"
 
 #: This column repeats arguments and keys, mixed with the names of limits and jobs.
 _UNSEARCHED_COLUMN: Final = "held_by"
@@ -252,13 +270,21 @@ class Search:
             self._search_job_results(rows)
 
     def _search_job_results(self, jobs: models.QuerySet[Any]) -> None:
-        """Search the results of jobs, and those in their cursors, steps and dependencies."""
+        """Search the fields in jobs' results, steps, messages and cursors, and in copies."""
         if not self.arguments:
             return
         if jobs.model is CompletedJob:
             self._search_results(jobs, "job")
         for model in (JobCursor, JobStep, JobDependency):
             self._search_results(model.objects.filter(job_id__in=_ids(jobs)), "job")
+        # A cursor is doubtful: a job that goes through everybody may have stopped at this person.
+        for read, is_sure in ((read_steps, True), (read_cursors, False)):
+            for job_id, values in read(jobs, self.arguments.key_pattern):
+                subject = ("job", job_id)
+                if values is None and subject not in self._found:
+                    self.unreadable.add(f"job {job_id}")
+                if self.arguments.is_in_data(values, subject, is_sure=is_sure):
+                    self._found.add(subject)
 
     def _search_results(self, rows: models.QuerySet[Any], kind: str) -> None:
         """Search the fields of results.
@@ -266,7 +292,7 @@ class Search:
         ``kind`` says whether the rows belong to a "job" or a "batch". One that only has a copy of
         another job's matching result doesn't count as the person's.
         """
-        for row_id, results in read_typed_results(rows):
+        for row_id, results in read_typed_results(rows, self.arguments.key_pattern):
             subject = (kind, row_id)
             if results is None and subject not in self._found:
                 self.unreadable.add(f"{kind} {row_id}")
@@ -289,7 +315,7 @@ class Search:
             self._read_related_rows(jobs),
             self._read_plain_output(jobs),
             read_encrypted(jobs),
-            _read_encrypted_steps(jobs),
+            read_steps(jobs),
         ):
             if values is None:
                 self.unreadable.add(f"job {job_id}")
@@ -320,7 +346,7 @@ class Search:
         """Search the jobs or schedules that SQL alone can't decide on.
 
         They may contain one of the texts, or their payload must be decoded first: it is encrypted,
-        in a file or a Celery message, or has fields or positional arguments.
+        in a file, an email or a Celery message, or has fields, or positional or older arguments.
         """
         # ENCRYPTED_MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a
         # file. Only a Celery task has a TASK_ID.
@@ -329,9 +355,11 @@ class Search:
         )
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
+            is_candidate |= Q(job_name__in=EMAIL_JOBS, payload__has_key="content")
         if self.arguments:
             is_candidate |= Q(_text__regex=_HAS_POSITIONAL)
-            is_candidate |= Q(_text__iregex="|".join(self.arguments.list_field_patterns()))
+            is_candidate |= Q(_text__iregex=_NESTED + self.arguments.key_pattern)
+            is_candidate |= _any_of(self.arguments.list_version_conditions(rows))
         for row in page_window(rows.filter(is_candidate), PAGE_SIZE):
             self._search_row(row, (kind, row.pk))
 
@@ -346,6 +374,8 @@ class Search:
             # texts, but that doesn't make the job the person's.
             self.tenant_keys.take_from(row.pk, meta)
         self.texts.search(walk([*values.values()]), subject, skipped_keys=meta)
+        if self.arguments.is_in_data(meta.get(DATA), subject):
+            self._found.add(subject)
         is_celery_task = TASK_ID in meta
         if is_celery_task:
             task_id = str(meta[TASK_ID])
@@ -364,11 +394,12 @@ class Search:
         label = f"{kind} {row_id}"
         try:
             payload, file_problems = read_payload(row)
+            payload = _with_mail_decoded(payload, row.job_name)
         except (EncryptionKeyMissing, UndecodablePayload):
             self.unreadable.add(label)
             return
         message = read_message(payload, allows_custom_serializers=True) if is_celery_task else None
-        argument_dicts = self.arguments.read_argument_dicts(payload, row.job_name, subject)
+        argument_dicts = self.arguments.read_argument_dicts(payload, row, subject)
         # ``is_in_message`` searches a readable Celery message for the texts itself.
         has_readable_message = message and message.headers
         if not has_readable_message:
@@ -402,17 +433,20 @@ def read_payload(row: Any) -> tuple[Any, Iterable[object]]:
     return decrypt_for_search(remaining, job_name=row.job_name, tenant_id=row.tenant_id), lost
 
 
-def _read_encrypted_steps(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
-    """Like ``read_encrypted``, for the jobs' steps and messages."""
-    for model, column in VALUE_COLUMNS:
-        rows = model.objects.filter(
-            job_id__in=jobs.values("pk"), **{f"{column}__contains": ENCRYPTED_MARK}
-        )
-        for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):
-            try:
-                yield job_id, [StepCipher(job_id, tenant).decrypt(name, value)]
-            except (EncryptionKeyMissing, UndecodablePayload):
-                yield job_id, None
+def _with_mail_decoded(payload: Any, job_name: str) -> Any:
+    """Return a payload in which the content of an unsent email can be searched.
+
+    Raises:
+        UndecodablePayload: the content is damaged.
+    """
+    if job_name not in EMAIL_JOBS or not (isinstance(payload, dict) and payload.get("content")):
+        return payload
+    # Importing the mail package declares its jobs, so leave that to sites that have some.
+    read_content = import_string("django_pgjobs.mail.search.read_content")
+    try:
+        return payload | {"content": read_content(payload["content"])}
+    except Exception as error:
+        raise UndecodablePayload("The email's content can't be decoded.") from error
 
 
 def _may_contain(texts: Texts) -> Q:

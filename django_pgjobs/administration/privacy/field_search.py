@@ -42,10 +42,16 @@ class FieldSearch:
         for name, spellings in wanted:
             self._values_by_name.setdefault(_normalize(name), []).append(spellings)
 
-    def list_key_patterns(self) -> list[str]:
-        """Return a pattern for each name as a key in JSON text. Match it ignoring case."""
+    @property
+    def key_pattern(self) -> str:
+        """Matches, ignoring case, JSON text that may have one of the names as a key."""
+        if not all(map(str.isascii, self._values_by_name)):
+            # Such a name may be escaped, and the server may not know the cases of its letters.
+            return '"'
         gap = "[_-]*"
-        return [f'"{gap}{gap.join(map(re.escape, name))}{gap}"' for name in self._values_by_name]
+        names = "|".join(gap.join(map(re.escape, name)) for name in self._values_by_name)
+        # In JSON that is itself stored in a string, the quotes are escaped.
+        return rf'"{gap}(?:{names}){gap}\\*"'
 
     def judge_objects(self, objects: Any) -> Verdict:
         """Judge objects. A match only in ``id`` or ``pk`` is doubtful."""

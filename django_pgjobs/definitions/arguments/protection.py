@@ -7,7 +7,7 @@ circuit breakers. They are not encryption keys.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from ..gates.keys import normalize_names
@@ -39,7 +39,23 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     candidates = [name for name in names if name not in unencrypted_names]
     if choice is True:
         return candidates
-    return [name for name in candidates if name in choice]
+    return select_listed(job, candidates, choice)
+
+
+def select_listed(job: JobDefinition, names: Iterable[str], listed: Collection[str]) -> list[str]:
+    """Return the stored arguments that an option such as ``encrypt`` covers.
+
+    An argument of an earlier ``payload_version`` that the handler doesn't have may be a listed one
+    under its former name, so it is covered too.
+    """
+    if not listed or job.payload_version == 1:
+        return [name for name in names if name in listed]
+    signature = job.call_signature
+    return [
+        name
+        for name in names
+        if name in listed or not (name in signature.parameters or _takes_any_name(signature))
+    ]
 
 
 def _is_stored_by_name(job: JobDefinition, name: str) -> bool:
@@ -91,13 +107,16 @@ def redact_problems(job: JobDefinition, signature: inspect.Signature) -> list[st
 
 
 def _name_problems(option: str, names: Iterable[str], signature: inspect.Signature) -> list[str]:
-    takes_any = any(
-        parameter.kind is parameter.VAR_KEYWORD for parameter in signature.parameters.values()
-    )
+    takes_any = _takes_any_name(signature)
     unknown = [name for name in names if name not in signature.parameters and not takes_any]
     if unknown:
         return [f"{option} lists {unknown[0]!r}, which is not a parameter of the handler."]
     return []
+
+
+def _takes_any_name(signature: inspect.Signature) -> bool:
+    parameters = signature.parameters.values()
+    return any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters)
 
 
 def names_in_keys(job: JobDefinition) -> set[str]:
