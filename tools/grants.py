@@ -421,6 +421,7 @@ def _add_pages(rights: Rights) -> None:
         ("bulk_acts", "INSERT"),
         ("bulk_acts", "UPDATE"),
         ("job_workers", "UPDATE"),
+        *(("pgjobs_form_posts", privilege) for privilege in _BITS),
         ("pgjobs_job_pauses", "INSERT"),
         ("pgjobs_job_pauses", "DELETE"),
         ("pgjobs_job_periods", "SELECT"),

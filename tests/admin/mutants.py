@@ -37,12 +37,14 @@ ARGUMENTS = "administration/access/test_tenant_arguments.py::test_"
 BATCHES = "admin/test_cancelled_batches.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
 DIRECT = "admin/confirmations/test_direct_actions.py::test_"
+EDITS = "admin/common/test_edits.py::test_"
 HOLDS = "admin/overview/test_holds.py::test_"
 LINKS = "admin/test_links.py::test_"
 NAMES = "admin/job_names/test_pages.py::test_"
 PAUSES = "admin/overview/test_pause_notices.py::test_"
 TRENDS = "admin/job_names/test_trends.py::test_"
 REPAIRS = "admin/steps/test_repairs.py::test_"
+REPEATS = "admin/common/test_repeats.py::test_"
 STEPS = "admin/steps/test_timeline.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
@@ -492,6 +494,78 @@ MUTANTS = {
         "if is_limited:",
         "if False:",
         "observability/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
+    ),
+    "a form that acts twice": Mutant(
+        "admin/common/base.py",
+        "act_once(self, view)",
+        "view",
+        REPEATS + "each_button_of_a_list_acts_once",
+    ),
+    "one user's result for another": Mutant(
+        "admin/common/repeats.py",
+        "[request.user.pk, ",
+        "[",
+        REPEATS + "another_user_does_not_get_the_result",
+    ),
+    "a repeat at another URL": Mutant(
+        "admin/common/repeats.py",
+        "request.get_full_path(), sorted",
+        "sorted",
+        REPEATS + "other_values_and_other_urls_are_no_repeats",
+    ),
+    "a record of a post without a login": Mutant(
+        "admin/common/repeats.py",
+        " and page.admin_site.has_permission(request)",
+        "",
+        REPEATS + "a_visitor_who_is_not_logged_in_writes_nothing",
+    ),
+    "a refusal that uses up a form": Mutant(
+        "admin/common/repeats.py",
+        " and not only_complains",
+        "",
+        REPEATS + "a_post_that_only_gets_a_warning_uses_nothing_up",
+    ),
+    "a repeat of an action that has failed afterward": Mutant(
+        "admin/common/repeats.py",
+        " or not audit_entries:",
+        " or True:",
+        REPEATS + "an_action_that_then_fails_is_not_repeated",
+    ),
+    "a readable result of a post": Mutant(
+        "admin/common/repeats.py",
+        "bytes(map(xor, result, key))",
+        "result",
+        REPEATS + "a_repeat_shows_the_first_result_once",
+    ),
+    "a form that undoes a colleague's change": Mutant(
+        "admin/common/edits.py",
+        "merged[field.html_name] = field.stored_text",
+        "pass",
+        EDITS + "saving_a_weight_keeps_a_colleagues_pause",
+    ),
+    "a conflict that is saved": Mutant(
+        "admin/common/edits.py",
+        "conflicts.append(field)",
+        "pass",
+        EDITS + "a_conflict_saves_nothing_until_the_form_is_saved_again",
+    ),
+    "a form without the row's lock": Mutant(
+        "admin/common/edits.py",
+        ".select_for_update(no_key=True)",
+        "",
+        EDITS + "a_form_waits_for_a_change_that_is_not_committed_yet",
+    ),
+    "two forms that create one row": Mutant(
+        "admin/common/edits.py",
+        "lock_edit(get_connection(), ",
+        "str(",
+        EDITS + "a_form_waits_for_another_that_creates_the_row",
+    ),
+    "resuming a pause that the form didn't show": Mutant(
+        "admin/gates/limits.py",
+        ", *form.changed_by_others",
+        "",
+        EDITS + "resume_now_keeps_a_pause_that_the_form_did_not_show",
     ),
 }
 

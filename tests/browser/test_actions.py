@@ -9,8 +9,10 @@ import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig, TenantConfig
+from django_pgjobs.models.internal import FormPost
 from tests import factories
 from tests.fixtures.browser import has_theme
+from tests.fixtures.workers import wait_until
 from tests.night import ADMIN
 
 #: The page, the buttons to press one after the other, and the action name in the audit log.
@@ -99,6 +101,28 @@ def test_a_job_is_cloned_with_other_arguments(visitor):
 
     expect(page.get_by_text("This is a clone")).to_be_visible()
     assert ActiveJob.objects.get().payload == {"number": 2}
+
+
+def test_a_double_click_enqueues_one_job(visitor, connection):
+    page = visitor.open(f"{ADMIN}activejob/enqueue/?job=tests.noop")
+    # The second click comes while the first request waits, and makes the browser drop its answer.
+    click_twice = """button => {
+        button.click();
+        window.clickAgain = new BroadcastChannel("again");
+        clickAgain.onmessage = () => button.click();
+    }"""
+    other_tab = page.context.new_page()
+    other_tab.goto(page.url)
+
+    with connection.transaction():
+        connection.execute("LOCK admin_audit_log")
+        page.get_by_role("button", name="Enqueue job").evaluate(click_twice)
+        wait_until(FormPost.objects.exists, "the first post")
+        with page.expect_request(lambda request: request.method == "POST"):
+            other_tab.evaluate("new BroadcastChannel('again').postMessage('')")
+
+    expect(page.get_by_text("The job was enqueued.")).to_have_count(1)
+    assert page.url.endswith(f"/{ActiveJob.objects.get().pk}/change/")
 
 
 def test_a_queue_is_resumed_by_keyboard(visitor, pages):

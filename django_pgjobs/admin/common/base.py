@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from datetime import MAXYEAR, MINYEAR, datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from django import forms
 from django.contrib import admin, messages
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
+from django.contrib.admin.utils import unquote
 from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.db import connections, models, transaction
@@ -34,8 +36,10 @@ from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from ...translation import gettext as _
 from ...translation import gettext_lazy
+from .edits import ChangeFormMixin, lock_row
 from .fields import IntegerField, TenantIdInput
 from .links import admin_url
+from .repeats import act_once
 from .shards import SHARD_PARAMETER, View, redirect_on_standby, run_on_requested_shard
 
 if TYPE_CHECKING:
@@ -127,6 +131,7 @@ class GuardedAdmin(Admin):
         for url in self.get_urls():
             # From the innermost wrapper to the outermost.
             view = _with_audit_origin(url.callback)
+            view = act_once(self, view)
             view = redirect_on_standby(view)
             view = run_on_requested_shard(self, view)
             view = reject_repeated_parameters(self, view)
@@ -136,9 +141,10 @@ class GuardedAdmin(Admin):
     def formfield_for_dbfield(
         self, db_field: models.Field[Any, Any], request: HttpRequest, **kwargs: Any
     ) -> forms.Field | None:
-        """Let a tenant be entered by its id or its UUID."""
+        """Let a tenant be entered by its name or its UUID too."""
         if db_field.name == "tenant_id":
-            kwargs = {"form_class": TenantIdInput, "widget": AdminTextInputWidget, **kwargs}
+            form_class = partial(TenantIdInput, among=tenant_scope(request.user))
+            kwargs = {"form_class": form_class, "widget": AdminTextInputWidget, **kwargs}
         return super().formfield_for_dbfield(db_field, request, **kwargs)
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
@@ -312,6 +318,22 @@ class ReadOnlyAdmin(ExtraPagesAdmin):
 class ConfigAdmin(GuardedAdmin):
     """An admin for editable rows. It writes to the job database, whatever the routers say."""
 
+    #: Whether ``save_model()`` writes to all shards.
+    is_on_all_shards: ClassVar[bool] = False
+
+    def changeform_view(
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
+    ) -> Any:
+        """Read, validate and save a changed row under its lock."""
+        with self.lock_if_posted(request, unquote(object_id or "")):
+            return super().changeform_view(request, object_id, *args, **kwargs)
+
+    def lock_if_posted(self, request: HttpRequest, key: str) -> AbstractContextManager[None]:
+        """Return a context manager that locks the row whose form is being saved, if any."""
+        if request.method == "POST" and key and is_valid_pk(self.model, key):
+            return lock_row(self.model, key, is_on_all_shards=self.is_on_all_shards)
+        return nullcontext()
+
     def get_form(
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
     ) -> Any:
@@ -330,7 +352,8 @@ class ConfigAdmin(GuardedAdmin):
                 if "tenant_id" in self.cleaned_data:
                     _require_own(request, self.cleaned_data["tenant_id"])
 
-        return OwnForm
+        is_merged = obj is None or issubclass(OwnForm, ChangeFormMixin)
+        return OwnForm if is_merged else type("ChangeForm", (ChangeFormMixin, OwnForm), {})
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         """Start with the tenant of a limited user, or with none if they have several."""

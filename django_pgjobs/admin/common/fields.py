@@ -10,7 +10,6 @@ from django import forms
 
 from ...observability.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_duration, parse_integer
-from ...parsing.tenants import UUID_TEXT, parse_tenant
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
 
@@ -29,11 +28,17 @@ class IntegerField(forms.IntegerField):
 
 
 class TenantIdInput(IntegerField):
-    """A tenant's id or UUID, for a model's field."""
+    """Like ``TenantField``, for a model's field. A number is an id, as the form shows it."""
+
+    def __init__(self, *, among: frozenset[int] | None, **kwargs: Any) -> None:
+        super().__init__(**kwargs)
+        self.among = among
 
     def to_python(self, value: Any) -> int | None:
-        text = str(value).strip()
-        return parse_tenant(text) if re.fullmatch(UUID_TEXT, text) else super().to_python(value)
+        text = "" if value is None else str(value).strip()
+        if re.fullmatch(r"[-+\d.,\s]*", text):
+            return super().to_python(value)
+        return TenantField(among=self.among).clean(text)
 
 
 class TenantField(forms.CharField):
@@ -42,7 +47,9 @@ class TenantField(forms.CharField):
     If ``among`` is None, the name or key of any tenant is accepted.
     """
 
-    among: frozenset[int] | None = frozenset()
+    def __init__(self, *, among: frozenset[int] | None = frozenset(), **kwargs: Any) -> None:
+        super().__init__(**kwargs)
+        self.among = among
 
     def clean(self, value: Any) -> int | None:
         try:

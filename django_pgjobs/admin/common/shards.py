@@ -6,7 +6,7 @@ tab's shard. A link without ``?shard=`` stays on the shard of the referring page
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
@@ -117,15 +117,19 @@ def run_on_requested_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             # Run the view with ``alias`` as the current shard.
             return ask_each(lambda: _rendered(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:
-            for alias in error.errors:
-                messages.error(request, shard_down_message(alias))
-            if error.answers:
-                # The view acts on all shards, and has succeeded on some of them.
-                text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
-                messages.warning(request, text % {"shards": ", ".join(error.answers)})
+            report_outage(request, error)
             return HttpResponseRedirect(overview_url(request))
 
     return sharded
+
+
+def report_outage(request: HttpRequest, error: ShardUnavailable) -> None:
+    """Add messages that say which shards are down, and on which an action has succeeded."""
+    for alias in error.errors:
+        messages.error(request, shard_down_message(alias))
+    if error.answers:
+        text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
+        messages.warning(request, text % {"shards": ", ".join(error.answers)})
 
 
 def redirect_on_standby(view: View) -> View:
@@ -149,6 +153,23 @@ def ask_available_shards(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]
         return ask_each(ask, get_shards()), []
     except ShardUnavailable as error:
         return error.answers, list(error.errors)
+
+
+def ask_first_available(ask: Callable[[], T], aliases: Iterable[str]) -> T:
+    """Call ``ask`` on one shard after another, and return the first result.
+
+    Raises:
+        ShardUnavailable: all of them are down.
+    """
+    errors: dict[str, Exception] = {}
+    for alias in aliases:
+        try:
+            (answer,) = ask_each(ask, [alias]).values()
+        except ShardUnavailable as error:
+            errors |= error.errors
+        else:
+            return answer
+    raise ShardUnavailable(errors)
 
 
 def shard_down_message(alias: str) -> str:

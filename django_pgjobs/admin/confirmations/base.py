@@ -21,13 +21,16 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
 from ...administration.access.actors import User, has_permission
+from ...administration.access.tenants import tenant_scope
 from ...exceptions import OperationError, PermissionRequired
 from ...shards import on_shard
 from ..common.base import ExtraPagesAdmin, reason_field
+from ..common.fields import TenantField
 from ..common.links import admin_url
+from ..common.lists import redirect_from_missing
 from ..common.tenant_labels import label_tenants
 
 if TYPE_CHECKING:
@@ -78,6 +81,9 @@ class Confirmation(ABC, Generic[T]):
     def confirm(self, page: ExtraPagesAdmin, request: HttpRequest, subject: T) -> HttpResponse:
         """Perform the action if a valid form was posted; otherwise show the form."""
         form = self.make_form(subject, request.POST if request.method == "POST" else None)
+        for field in form.fields.values():
+            if isinstance(field, TenantField):
+                field.among = tenant_scope(request.user)
         if form.is_valid() and (response := self.perform(page, request, subject, form)):
             return response
         context = self.describe(page, request, subject)
@@ -123,9 +129,10 @@ class RowConfirmation(Confirmation[T]):
     run: Callable[[User, T, str], str]
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
-        row = page.get_object(request, request.GET.get("id", ""))
+        key = request.GET.get("id", "")
+        row = page.get_object(request, key)
         if row is None:
-            raise Http404
+            return redirect_from_missing(page, request, key)
         return self.confirm(page, request, row)
 
     def describe(self, page: ExtraPagesAdmin, request: HttpRequest, row: T) -> dict[str, Any]:

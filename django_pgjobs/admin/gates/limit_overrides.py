@@ -8,7 +8,7 @@ an override of 0 pauses its jobs.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from django import forms
 from django.contrib import messages
@@ -36,7 +36,8 @@ from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.stuck import list_limit_rules
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import ExtraPagesAdmin, is_storable, reason_field
+from ..common.base import ConfigAdmin, ExtraPagesAdmin, is_storable, reason_field
+from ..common.edits import ChangeFormMixin
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
@@ -46,7 +47,7 @@ from .limits import pause_removals, resume_field
 _HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
 
 
-class OverrideForm(forms.Form):
+class OverrideForm(ChangeFormMixin, forms.Form):
     """The numbers of an override."""
 
     concurrency = count_field(gettext_lazy("Concurrency override"), _HELP)
@@ -59,8 +60,12 @@ class OverrideForm(forms.Form):
         return str(self.initial["key"])
 
     def read_numbers(self) -> dict[str, int | None]:
-        """Return the numbers to write. None removes that number's override."""
-        numbers: dict[str, int | None] = {option: self.cleaned_data[option] for option in COLUMNS}
+        """Return the changed numbers, or else both, for a shard that has missed them.
+
+        None removes that number's override.
+        """
+        options = [option for option in COLUMNS if option in self.changed_data] or COLUMNS
+        numbers: dict[str, int | None] = {option: self.cleaned_data[option] for option in options}
         return {**numbers, **pause_removals(self, COLUMNS)}
 
 
@@ -72,10 +77,8 @@ class NewOverrideForm(OverrideForm):
         self._declaration = declaration
         fields: dict[str, forms.Field] = {}
         if declaration.per_tenant:
-            tenant = TenantField(label=_("Tenant"), help_text=_("Its name, id or UUID."))
-            # Any tenant can be found by name.
-            tenant.among = None
-            fields["tenant"] = tenant
+            help_text = _("Its name, id or UUID.")
+            fields["tenant"] = TenantField(label=_("Tenant"), help_text=help_text, among=None)
         help_text = _("Text, an id or a UUID.")
         if declaration.per_tenant:
             help_text += " " + _("Leave empty for each of the tenant's keys.")
@@ -120,15 +123,16 @@ def override_view(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         raise PermissionDenied
     key = request.GET.get("key", "")
     data = request.POST if request.method == "POST" else None
-    form = _form_for_key(data, limit, key) if key else _form_for_new_key(data, limit)
     back = admin_url(request, "limit")
-    if form.is_valid():
-        try:
-            _save(page, request, limit, form)
-        except OperationError as error:
-            form.add_error(None, str(error))
-        else:
-            return HttpResponseRedirect(back)
+    with cast("ConfigAdmin", page).lock_if_posted(request, limit.name):
+        form = _form_for_key(data, limit, key) if key else _form_for_new_key(data, limit)
+        if form.is_valid():
+            try:
+                _save(page, request, limit, form)
+            except OperationError as error:
+                form.add_error(None, str(error))
+            else:
+                return HttpResponseRedirect(back)
     return page.render(
         request,
         "pgjobs/confirm.html",
@@ -161,7 +165,8 @@ def check_key(key: str) -> None:
 
 def _form_for_key(data: Any, limit: Limit, key: str) -> OverrideForm:
     check_key(key)
-    return OverrideForm(data, initial={"key": key, **read_override(limit, key)})
+    numbers = dict.fromkeys(COLUMNS) | read_override(limit, key)
+    return OverrideForm(data, initial={"key": key, **numbers})
 
 
 def read_override(limit: Limit, key: str) -> dict[str, Any]:

@@ -9,12 +9,15 @@ from django import forms
 from django.contrib import admin
 from django.http import HttpRequest, HttpResponse
 
+from ...exceptions import ShardUnavailable
 from ...models import Limit
 from ...shards import on_shard
 from ...translation import gettext_lazy
 from ..common.base import ConfigAdmin, reason_field
+from ..common.edits import ChangeFormMixin
 from ..common.fields import count_field
 from ..common.lists import ListPage
+from ..common.shards import report_outage
 from ..lazy import views
 
 _HELP: Final = gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs.")
@@ -31,15 +34,16 @@ def resume_field() -> forms.BooleanField:
     )
 
 
-def pause_removals(form: forms.BaseForm, names: Iterable[str]) -> dict[str, None]:
+def pause_removals(form: ChangeFormMixin, names: Iterable[str]) -> dict[str, None]:
     """Return the changes that "Resume now" makes: ``{name: None}`` removes that field's override.
 
-    Only a 0 that the form was shown with is removed. A 0 that the user has just entered stays.
+    Only a 0 that the form was shown with is removed. One that anyone has entered since stays.
     """
     if not form.cleaned_data.get("resume"):
         return {}
     zeros = [name for name in names if form.cleaned_data.get(name) == 0]
-    return dict.fromkeys(name for name in zeros if name not in form.changed_data)
+    entered = {*form.changed_data, *form.changed_by_others}
+    return dict.fromkeys(name for name in zeros if name not in entered)
 
 
 class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -60,6 +64,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
     """The limits that jobs declare. A change applies to jobs that start after it."""
 
     form = LimitForm
+    is_on_all_shards = True
     list_template = "pgjobs/limits.html"
     change_form_template = "pgjobs/limit.html"
     pages: ClassVar[Any] = {
@@ -99,8 +104,12 @@ class LimitAdmin(ConfigAdmin, ListPage):
         }
         reason = form.cleaned_data.get("reason", "")
         resume = values.get("resume", False)
-        with on_shard(None):
-            views.limits.override_limit(request.user, obj.pk, reason, resume=resume, **numbers)
+        try:
+            with on_shard(None):
+                views.limits.override_limit(request.user, obj.pk, reason, resume=resume, **numbers)
+        except ShardUnavailable as error:
+            # If it left this method, Django would roll back the change on the page's shard.
+            report_outage(request, error)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

@@ -7,6 +7,7 @@ from django import forms
 from ...definitions.definition import PRIORITIES
 from ...translation import gettext_lazy
 from ..common.base import reason_field
+from ..common.edits import ChangeFormMixin
 from ..common.fields import IntegerField
 
 
@@ -20,7 +21,7 @@ class TimeForm(forms.Form):
     reason = reason_field(required=False)
 
 
-class PriorityForm(forms.Form):
+class PriorityForm(ChangeFormMixin, forms.Form):
     """Asks for a job's new priority."""
 
     priority = IntegerField(

@@ -17,13 +17,14 @@ from ...shards import on_shard
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import ConfigAdmin
+from ..common.edits import ChangeFormMixin
 from ..common.fields import ShortDurationField
 from ..common.lists import ListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views
 
 
-class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
+class QueueForm(ChangeFormMixin, forms.ModelForm):  # type: ignore[type-arg]
     """A queue's target wait time and priority aging."""
 
     class Meta:
@@ -66,6 +67,7 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
     """Lists all queues. Only those that have been paused or configured have a row."""
 
     form = QueueForm
+    is_on_all_shards = True
     list_template = "pgjobs/queues.html"
     pages: ClassVar[Any] = {
         "pause": lambda: views.queue_pauses.PAUSE.view,
@@ -111,4 +113,6 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
         extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
         """Show a queue, whether or not it has a row."""
-        return views.queue_detail.show_queue(self, request, unquote(object_id or ""))
+        name = unquote(object_id or "")
+        with self.lock_if_posted(request, name):
+            return views.queue_detail.show_queue(self, request, name)

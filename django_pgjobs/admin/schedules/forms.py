@@ -153,12 +153,6 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         super().__init__(*args, **kwargs)
         # The time zone that the cron expression itself names, as with a CRON_TZ= prefix.
         self._zone_in_expression: str | None = None
-        if "enabled" in self.fields:
-            # Compare with the checkbox as it was shown, so that saving doesn't undo a later pause.
-            has_hidden_initial = (
-                not self.is_bound or self.add_initial_prefix("enabled") in self.data
-            )
-            self.fields["enabled"].show_hidden_initial = has_hidden_initial
         for name, value in zip(_DATES, local_dates(self.instance), strict=True):
             self.initial[name] = f"{value:%Y-%m-%d %H:%M:%S}" if value else ""
         self._offer_one_at_a_time()

@@ -16,6 +16,7 @@ from .system_actors import SystemActor
 _MAX_IDS: Final = 1_000
 
 _origin: Final[ContextVar[str]] = ContextVar("pgjobs_origin", default="")
+_collected: Final[ContextVar[list[AuditEntry] | None]] = ContextVar("pgjobs_entries", default=None)
 
 
 class _Job(Protocol):
@@ -34,6 +35,17 @@ def audit_origin(origin: str) -> Iterator[None]:
         yield
     finally:
         _origin.reset(token)
+
+
+@contextmanager
+def collect_entries() -> Iterator[list[AuditEntry]]:
+    """Yield a list that receives the entries that are recorded in this block."""
+    entries: list[AuditEntry] = []
+    token = _collected.set(entries)
+    try:
+        yield entries
+    finally:
+        _collected.reset(token)
 
 
 def record(
@@ -71,6 +83,8 @@ def record(
         details=id_details | dict(details or {}),
         part_of=actor.entry_id if isinstance(actor, SystemActor) else None,
     )
+    if (entries := _collected.get()) is not None:
+        entries.append(entry)
     return entry
 
 

@@ -114,10 +114,10 @@ def test_the_form_saves_the_checkbox_only_if_it_was_changed(
     operator, was_enabled, meanwhile, checkbox, is_enabled
 ):
     schedule = factories.CronScheduleFactory(enabled=was_enabled)
-    shown = re.search(r'name="initial-enabled" value="(\w+)"', page_of(operator, schedule))[1]
+    shown = re.search(r'name="shown-enabled" value="(\w+)"', page_of(operator, schedule))[1]
     meanwhile(schedule.pk)
 
-    values = SCHEDULE | {"initial-enabled": shown, "enabled": checkbox}
+    values = SCHEDULE | {"shown-enabled": shown, "enabled": checkbox}
     operator.post(url("cronschedule", "change", schedule.pk), values)
 
     schedule.refresh_from_db()

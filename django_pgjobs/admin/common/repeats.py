@@ -1,0 +1,154 @@
+"""A form acts once, however often it is posted.
+
+Every form of a page gets a random token. A post *repeats* another if it has the same token, user,
+URL and values. The first records itself before it acts, and adds its redirect and its messages
+afterward. A repeat waits for those, and shows them. A refused post removes its record, and a post
+without a token, such as a script's, has none.
+
+The record doesn't share the action's transaction, because an action may have several, on several
+shards. So if the server dies in between, a repeat can only say that the result is unknown.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import timedelta
+from functools import wraps
+from hashlib import sha256, shake_256
+from operator import xor
+from time import monotonic, sleep
+from typing import Any, Final
+
+from django.contrib import admin, messages
+from django.contrib.messages.storage.base import Message
+from django.db import Error, IntegrityError
+from django.db.models import QuerySet
+from django.db.models.functions import Now
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils.safestring import SafeData, SafeString
+
+from ...administration.access.audit import collect_entries
+from ...conf import get_settings, get_shards
+from ...exceptions import ShardUnavailable
+from ...models.internal import FormPost
+from ...translation import gettext as _
+from .links import overview_url
+from .nonces import TOKEN_FIELD
+from .shards import View, ask_first_available
+
+_KEPT_FOR: Final = timedelta(days=1)
+
+#: How long a repeat waits for the first post's result, and how many seconds between two looks.
+_PATIENCE: Final = timedelta(seconds=20)
+_POLL_INTERVAL: Final = 0.1
+
+
+def act_once(page: admin.ModelAdmin[Any], view: View) -> View:
+    """Wrap a view so that a repeated post doesn't reach it."""
+
+    @wraps(view)
+    def guarded(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        if TOKEN_FIELD in request.POST and page.admin_site.has_permission(request):
+            return _post_once(request, lambda: view(request, *args, **kwargs))
+        return view(request, *args, **kwargs)
+
+    return guarded
+
+
+def _post_once(request: HttpRequest, act: Callable[[], HttpResponse]) -> HttpResponse:
+    posted = [request.user.pk, request.get_full_path(), sorted(request.POST.lists())]
+    secret = json.dumps(posted, default=str).encode()
+    digest = sha256(secret).hexdigest()
+    # Some views refuse a field that they don't know.
+    values = request.POST.copy()
+    del values[TOKEN_FIELD]
+    request.POST = values  # type: ignore[assignment]
+    aliases = dict.fromkeys([get_settings().database, *get_shards()])
+    deadline = monotonic() + _PATIENCE.total_seconds()
+    while True:
+        try:
+            post, is_first = ask_first_available(lambda: _record(digest), aliases)
+        except IntegrityError:
+            # Another request has made the record, and has removed it again.
+            post = FormPost()
+            is_first = False
+        if is_first:
+            record = FormPost.objects.using(post._state.db).filter(pk=digest)
+            return _act(request, act, record, secret)
+        if post.result is not None:
+            return _show_result(request, _mask(bytes(post.result), secret))
+        if monotonic() > deadline:
+            text = _(
+                "This form was already submitted, but its result is not known yet. Check the "
+                "audit log before you fill it in again."
+            )
+            messages.warning(request, text)
+            return HttpResponseRedirect(overview_url(request))
+        sleep(_POLL_INTERVAL)
+
+
+def _record(digest: str) -> tuple[FormPost, bool]:
+    FormPost.objects.filter(posted_at__lt=Now() - _KEPT_FOR).delete()
+    return FormPost.objects.get_or_create(digest=digest, defaults={"posted_at": Now()})
+
+
+def _act(
+    request: HttpRequest,
+    act: Callable[[], HttpResponse],
+    record: QuerySet[FormPost],
+    secret: bytes,
+) -> HttpResponse:
+    """Run the view, and store its result unless it has refused the post."""
+    earlier_count = len(_peek_at_messages(request))
+    with collect_entries() as audit_entries:
+        try:
+            response = act()
+        except Exception as error:
+            # The user is asked to repeat what a shard has missed.
+            if isinstance(error, ShardUnavailable) or not audit_entries:
+                with suppress(Error):
+                    record.delete()
+            raise
+    said = _peek_at_messages(request)[earlier_count:]
+    # A project's own action may write no audit log entry, so its answer counts too.
+    only_complains = said and all(message.level >= messages.WARNING for message in said)
+    if audit_entries or (response.has_header("Location") and not only_complains):
+        location = response.get("Location", request.get_full_path())
+        stored = [
+            [message.level, message.message, isinstance(message.message, SafeData)]
+            for message in said
+        ]
+        record.update(result=_mask(json.dumps([location, stored]).encode(), secret))
+    else:
+        record.delete()
+    return response
+
+
+def _mask(result: bytes, secret: bytes) -> bytes:
+    """Encrypt or decrypt a result, which may quote the form's values, with a one-time key."""
+    key = shake_256(secret).digest(len(result))
+    return bytes(map(xor, result, key))
+
+
+def _show_result(request: HttpRequest, result: bytes) -> HttpResponse:
+    location, said = json.loads(result)
+    # After a double click, the browser may or may not have the first answer's messages.
+    waiting = _peek_at_messages(request)
+    for level, text, is_html in said:
+        if Message(level, text) not in waiting:
+            messages.add_message(request, level, SafeString(text) if is_html else text)
+    return HttpResponseRedirect(location)
+
+
+def _peek_at_messages(request: HttpRequest) -> list[Message]:
+    """Return the messages that the next page will show."""
+    storage: Any = messages.get_messages(request)
+    was_used = storage.used
+    waiting: list[Message] = list(storage)
+    storage.used = was_used
+    for message in waiting:
+        # Django resolves a lazy text only in a message that hasn't been read.
+        message.message = str(message.message)
+    return waiting

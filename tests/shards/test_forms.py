@@ -1,0 +1,49 @@
+"""The admin's forms act once, and keep what they have saved, also while a shard is down."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.models import ActiveJob, Limit, QueueConfig
+from tests.admin.conftest import definitions, url  # noqa: F401
+from tests.admin.walking import open_form, result_of
+
+from .conftest import ABROAD, down
+
+pytestmark = [pytest.mark.usefixtures("shards"), pytest.mark.slow]
+
+
+def test_a_job_for_another_shard_is_enqueued_once(admin_client):
+    form = open_form(admin_client, f"{url('activejob', 'enqueue')}?job=tests.noop&shard=home")
+
+    first = result_of(admin_client, form.post(admin_client, tenant=ABROAD))
+
+    assert result_of(admin_client, form.post(admin_client, tenant=ABROAD)) == first
+    assert ActiveJob.objects.using("eu").count() == 1
+
+
+def test_a_pause_reaches_the_others_while_the_pages_shard_is_down(admin_client):
+    form = open_form(admin_client, f"{url('queueconfig', 'pause')}?queue=email&shard=home")
+
+    with down("home"):
+        form.post(admin_client, reason="Test.")
+    assert QueueConfig.objects.using("eu").get().paused
+
+    form.post(admin_client, reason="Test.")
+    assert QueueConfig.objects.using("home").get().paused
+
+
+@pytest.mark.parametrize(("shown", "missing"), [("home", "eu"), ("eu", "home")])
+def test_a_change_stays_on_the_shards_that_are_up(admin_client, shown, missing):
+    for alias in ("home", "eu"):
+        Limit.objects.using(alias).create(name="crm", at_a_time=1, period="1 s")
+    limit = open_form(admin_client, f"{url('limit', 'change', 'crm')}?shard={shown}")
+    queue = open_form(admin_client, f"{url('queueconfig', 'change', 'email')}?shard={shown}")
+
+    with down(missing):
+        told = result_of(admin_client, limit.post(admin_client, at_a_time_override="0"))
+        queue.post(admin_client, target="1 min")
+
+    assert f"only done on {shown}" in str(told)
+    assert Limit.objects.using(shown).get().at_a_time_override == 0
+    assert QueueConfig.objects.using(shown).get().target
