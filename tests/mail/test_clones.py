@@ -12,8 +12,6 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.mail.sending import ANN, attempt, recipients, send
 
-pytestmark = pytest.mark.quick
-
 
 def offers_clone(client, job):
     page = client.get(f"/admin/django_pgjobs/completedjob/{job.id}/change/", follow=True)

@@ -22,8 +22,6 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.mail import retried_jobs
 from tests.mail.sending import ANN, BOB, CAT, recipients, send
 
-pytestmark = pytest.mark.quick
-
 
 def fail(context, times=1):
     if context.claims <= times:
@@ -75,6 +73,7 @@ def test_an_attempt_that_fails_before_its_mail_still_remembers(declare, server):
     assert recipients(server) == [[ANN]]
 
 
+@pytest.mark.quick
 def test_a_retry_sends_the_rest_of_a_list_with_its_equal_mails(declare, server):
     @declare
     def announce(context):

@@ -25,7 +25,7 @@ from tests.definitions.attempts.returned import Line, Size, finished, returning
 
 __all__ = ["returning"]
 
-pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("db")]
+pytestmark = pytest.mark.usefixtures("db")
 
 ANN = "ann@example.com"
 ENCRYPTED = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}

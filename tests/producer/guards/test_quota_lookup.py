@@ -18,8 +18,6 @@ from tests.store.rows import insert
 
 __all__ = ["cursor", "production_lookups"]
 
-pytestmark = pytest.mark.quick
-
 ENQUEUES = {
     "single": noop.enqueue,
     "async": async_to_sync(noop.aenqueue),
