@@ -28,7 +28,7 @@ class BulkActionRunner:
     """
 
     interval: timedelta = timedelta(seconds=1)
-    name: str = "bulk acts"
+    name: str = "bulk actions"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Process one batch of each action."""

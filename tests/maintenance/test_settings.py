@@ -58,7 +58,7 @@ def test_only_quotas_and_index_rebuilds_are_optional():
     assert services_of(quotas=True).keys() - fewest == {"quotas", "backlogs", "reindexer"}
     assert fewest >= {
         "breakers",
-        "bulk acts",
+        "bulk actions",
         "celery_results",
         "children",
         "epochs",

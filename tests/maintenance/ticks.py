@@ -201,7 +201,7 @@ WORK = {
         "INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, "
         "expires_at) VALUES (0, 'pgjobs: sweep', 'a', 0, now(), now() + interval '1 year')",
     ),
-    ("bulk acts", "new"): (
+    ("bulk actions", "new"): (
         None,
         "INSERT INTO bulk_acts (id, act, asked_by, reason, wanted, total, until_id) "
         "VALUES (1, 'cancel', 'anna', '', '{}', 0, 0)",

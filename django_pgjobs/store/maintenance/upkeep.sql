@@ -574,7 +574,7 @@ FROM pending, facts, LATERAL (VALUES
         CASE WHEN @is_any_blocked(@JOB_GATE) OR @is_any_blocked(@BATCH_GATE) THEN facts.claims::text || facts.writes END),
     ('scheduler', EXISTS (SELECT FROM cron_schedules WHERE @is_schedule_due(cron_schedules, statement_timestamp())), NULL),
     ('children', EXISTS (SELECT FROM job_keys WHERE @is_sweep_due(job_keys)), NULL),
-    ('bulk acts', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
+    ('bulk actions', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
     ('quotas', EXISTS (SELECT FROM enqueue_quotas WHERE max_pending_jobs IS NOT NULL)
         OR (SELECT min(counted_at) FROM enqueue_counts) IS NOT NULL, NULL),
     ('backlogs', EXISTS (SELECT FROM enqueue_quotas WHERE max_backlog IS NOT NULL), NULL),
