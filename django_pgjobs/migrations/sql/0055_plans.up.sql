@@ -2,6 +2,34 @@
 --
 -- Locks: no table.
 
+CREATE OR REPLACE FUNCTION pgjobs_next_of_group(group_gate text) RETURNS TABLE (job_id bigint, place bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT job_places.job_id, job_places.place
+    FROM job_places
+    WHERE job_places.gate = group_gate
+        AND (
+            SELECT (status <> 'scheduled' OR scheduled_at <= statement_timestamp())
+                AND CASE
+                    WHEN NOT coalesce(starts_with(held_by, 'job ') OR starts_with(held_by, 'batch '), false) THEN true
+                    WHEN (
+                        (coalesce(coalesce(jobs_active.meta ->> 'shared_key', jobs_active.idempotency_key, jobs_active.meta ->> 'former_key', jobs_active.meta ->> 'expired_key'), jobs_active.meta ->> 'key_gate') IS NOT NULL)
+                        AND NOT EXISTS (
+                            SELECT FROM job_dependencies AS own WHERE own.job_id = jobs_active.id AND own.parent_id = split_part(jobs_active.held_by, ' ', 2)::bigint
+                        )
+                        AND EXISTS (
+                            SELECT FROM job_dependencies AS hook
+                            WHERE hook.job_id = split_part(jobs_active.held_by, ' ', 2)::bigint AND hook.wants = 'failure' AND (NOT hook.is_batch AND hook.status IS NOT NULL)
+                        )
+                    ) THEN NOT pgjobs_waits_for_group(split_part(held_by, ' ', 2)::bigint, group_gate)
+                    ELSE false
+                END
+            FROM jobs_active
+            WHERE id = job_places.job_id
+        )
+    ORDER BY job_places.place
+    LIMIT 1
+$$;
+
 CREATE OR REPLACE FUNCTION enqueue_hook(
     ended_id         bigint,
     ended_status     job_status,
@@ -53,7 +81,26 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_a358e09c(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
+CREATE OR REPLACE FUNCTION pgjobs_after_end(job jobs_completed) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    hook_id bigint;
+BEGIN
+    IF job.status <> 'completed' THEN
+        hook_id := enqueue_hook(
+            job.id, job.status, job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta
+        );
+        IF hook_id IS NOT NULL AND job.status = 'cancelled' AND job.end_reason <> 'expired' AND (coalesce(coalesce(job.meta ->> 'shared_key', job.idempotency_key, job.meta ->> 'former_key', job.meta ->> 'expired_key'), job.meta ->> 'key_gate') IS NOT NULL) THEN
+            INSERT INTO job_places (gate, job_id) VALUES (('hook ' || coalesce(job.meta ->> 'key_gate', ('key ' || job.tenant_id || '/'
+                || substr(encode(sha256(convert_to(job.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(job.meta ->> 'shared_key', job.idempotency_key, job.meta ->> 'former_key', job.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32)))), hook_id);
+        END IF;
+    END IF;
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT gate FROM pgjobs_gates_of(job.id, job.tenant_id, job.batch_id, job.group_key);
+    RETURN job.batch_id;
+END
+$$;
+
+CREATE FUNCTION pgjobs_plan_complete_jobs_24f453df(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
@@ -108,7 +155,21 @@ RETURN QUERY WITH finished AS (
         ) END IS NULL)
     RETURNING jobs_active.id, jobs_active.job_name, jobs_active.tenant_id, jobs_active.queue_name, jobs_active.priority, jobs_active.fence_token, jobs_active.attempt, jobs_active.max_attempts, jobs_active.claims, jobs_active.payload_version, jobs_active.meta, jobs_active.group_key, jobs_active.idempotency_key, jobs_active.batch_id, jobs_active.created_at, jobs_active.scheduled_at, jobs_active.expires_at, jobs_active.started_at, jobs_active.generation, jobs_active.locked_by, jobs_active.locked_at,
     CASE
-        WHEN given.cleaned IS NULL OR coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) THEN jobs_active.payload
+        WHEN given.cleaned IS NULL THEN jobs_active.payload
+        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND EXISTS (
+            SELECT FROM job_places AS own
+            JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
+            WHERE own.gate = jobs_active.meta ->> 'key_gate'
+                AND own.job_id = jobs_active.id
+                AND (
+                    SELECT other.started_at IS NULL
+                        OR other.started_at = other.locked_at
+                            AND other.locked_at > statement_timestamp() - interval '1 minute'
+                            AND NOT (other.locked_by = jobs_active.locked_by AND other.locked_at <= jobs_active.locked_at) IS TRUE
+                    FROM jobs_active AS other
+                    WHERE other.id = earlier.job_id
+                )
+        ) THEN jobs_active.payload
         ELSE jobs_active.payload || (given.cleaned - ARRAY(
             SELECT argument.key FROM jsonb_each(jobs_active.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
         ))
@@ -151,7 +212,7 @@ RETURNING id,
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_find_maintenance_work_edddc100()
+CREATE FUNCTION pgjobs_plan_find_maintenance_work_54ac1231()
 RETURNS TABLE ("service" text, "has_work" boolean, "mark" text)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -245,7 +306,7 @@ FROM pending, facts, LATERAL (VALUES
         OR (cron_schedules.queued_slot_at IS NOT NULL AND NOT ((SELECT probed.id FROM jobs_active AS probed WHERE probed.id = cron_schedules.last_job_id) IS NOT NULL))
     )), NULL),
     ('children', EXISTS (SELECT FROM job_keys WHERE (job_keys.tenant_id = 0 AND job_keys.job_name = 'pgjobs: sweep' AND job_keys.taken_at <= statement_timestamp())), NULL),
-    ('bulk acts', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
+    ('bulk actions', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
     ('quotas', EXISTS (SELECT FROM enqueue_quotas WHERE max_pending_jobs IS NOT NULL)
         OR (SELECT min(counted_at) FROM enqueue_counts) IS NOT NULL, NULL),
     ('backlogs', EXISTS (SELECT FROM enqueue_quotas WHERE max_backlog IS NOT NULL), NULL),
