@@ -28,6 +28,7 @@ from ..definitions.arguments.encryption import (
     upcast_arguments,
 )
 from ..definitions.arguments.files import read_files, referenced_files
+from ..definitions.arguments.hook_arguments import upcast_for_hook
 from ..definitions.arguments.payloads import encode, encode_value
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
@@ -40,7 +41,7 @@ from ..producer.keys.former_names import job_aliases_json
 from ..producer.meta import meta_for_payload_of
 from ..producer.options import EnqueueOptions
 from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
-from ..schema.job_meta import KEY_GATE
+from ..schema.job_meta import KEY_GATE, OLDER_JOB
 from ..store.administer import RenamedJob
 from ..store.execute import JobId
 from ..store.redrives import find_taken_keys
@@ -152,7 +153,9 @@ def _build_renamed_row(
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
-    meta = meta_for_payload_of(encode(job.meta), row.meta)
+    # The arguments have been upcast, which must not happen again.
+    kept = {key: value for key, value in (job.meta or {}).items() if key != OLDER_JOB}
+    meta = meta_for_payload_of(encode(kept), row.meta)
     return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, meta, row.idempotency_key)
 
 
@@ -171,7 +174,11 @@ def _read_arguments(
     except AttemptError:
         raise _Refused(UNREADABLE) from None
     try:
-        arguments = dict(stored) if source else target.upcasted(dict(stored), job.payload_version)
+        arguments = dict(stored)
+        if source is None and (older_job := (job.meta or {}).get(OLDER_JOB)):
+            arguments = upcast_for_hook(target, arguments, job.payload_version, older_job)
+        elif source is None:
+            arguments = target.upcasted(arguments, job.payload_version)
     except Exception:
         # The project's upcast function may raise anything.
         raise _Refused(MISFIT) from None

@@ -32,6 +32,8 @@ SAFE_TEXT: Final = "safe_text"
 UID: Final = "uid"
 #: The batch that it joined after its enqueue.
 BATCH: Final = "batch"
+#: The name and the outdated payload version of the failed job whose arguments this hook has.
+OLDER_JOB: Final = "older_job"
 #: The files that an erasure has yet to delete.
 KEPT_FILES: Final = "kept_files"
 

@@ -26,11 +26,12 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...schema.job_meta import SAFE_TEXT
+from ...schema.job_meta import OLDER_JOB, SAFE_TEXT
 from ..registry import registry
 from .dict_order import read_key_order, restore_order
 from .files import FILE_MARK, read_files, referenced_files
 from .guards import unguard_payload
+from .hook_arguments import upcast_for_hook
 from .payloads import decode_payload, decode_stored, encode
 from .safe_text import restore_safe_text
 
@@ -210,6 +211,8 @@ def upcast_arguments(
             f"{stored}, but this process supports only up to {definition.payload_version}."
         )
     try:
+        if older_job := (getattr(row, "meta", None) or {}).get(OLDER_JOB):
+            return upcast_for_hook(definition, arguments, row.payload_version, older_job)
         return definition.upcasted(arguments, row.payload_version)
     except Exception as error:
         raise UndecodablePayload(f"{stored}, and upcast raised {type(error).__name__}.") from error

@@ -8,6 +8,7 @@ from typing import Any, Final
 from ..django_tasks import positional_values
 from ..registry import registry
 from .codec import Typed
+from .hook_arguments import redacted_names
 from .secret_values import SECRET_IN_TEXT, find_suspect
 from .task_arguments import ARGS, name_arguments
 
@@ -40,10 +41,11 @@ def mask_positional(args: Sequence[Any], parameters: Sequence[str]) -> list[Any]
 
 
 def redact_arguments(job_name: str, arguments: Any) -> Any:
-    """Replace the arguments that a job lists in its ``redact`` option."""
+    """Replace the arguments that a job lists in ``redact``, or inherits as a failure hook."""
     if not isinstance(arguments, dict) or (definition := registry.load(job_name)) is None:
         return arguments
-    return arguments | {name: REDACTED for name in definition.redact if name in arguments}
+    names = redacted_names(definition)
+    return arguments | {name: REDACTED for name in names if name in arguments}
 
 
 def mask_arguments(job_name: str, arguments: Any) -> Any:

@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import asyncio
 import decimal
-import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
@@ -35,11 +34,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ... import signals
 from ...definitions.arguments.codec import Typed
-from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
 from ...definitions.arguments.generated import check_attempt
-from ...definitions.arguments.inputs import from_scheduled_run
-from ...definitions.arguments.safe_text import restore_safe_text
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
     captured_log,
@@ -57,15 +53,15 @@ from ...definitions.attempts.reruns import find_rerun_error
 from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...definitions.schedules.slots import read_scheduled_slot
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ...producer.keys.origins import record_hook_origins
-from ...schema.job_meta import SAFE_TEXT, read_meta_entry
+from ...schema.job_meta import OLDER_JOB, read_meta_entry
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..frames import warn_of_unsafe_reads
 from ..process_changes import once, patch
 from ..project_code import installed_project_packages
+from .arguments import read_current
 from .atomic import run_atomically
 from .connections.cleanup import clean_connections, clean_connections_if_needed
 from .connections.other_threads import note_job_started
@@ -444,9 +440,10 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             f"The arguments of {job.job_name} have payload version {job.payload_version}, but "
             f"this process only supports versions up to {definition.payload_version}."
         )
-    arguments = _read_current(definition, attempt)
+    older_job = read_meta_entry(job.meta, OLDER_JOB) if job.meta else None
+    arguments = read_current(definition, job, older_job)
     attempt.context.arguments = arguments
-    is_outdated = job.payload_version < definition.payload_version
+    is_outdated = job.payload_version < definition.payload_version or older_job is not None
     # Rebuild objects from the handler's annotations; a Typed holds the data of one. Then check
     # that a later attempt would get the same objects.
     if is_outdated or Typed in map(type, arguments.values()):
@@ -455,7 +452,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             definition.receiver,
             arguments,
             built,
-            lambda: definition.rebuild_arguments(_read_current(definition, attempt)),
+            lambda: definition.rebuild_arguments(read_current(definition, job, older_job)),
             # The arguments come from upcast or from a schedule, and not from an enqueue.
             is_converted=is_outdated or attempt.context.slot is not None,
         )
@@ -474,21 +471,6 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     # and never runs again after that.
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1
-
-
-def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]:
-    """Read the job's arguments and upcast them. Typed objects in them are not rebuilt yet."""
-    job = attempt.job
-    arguments = read_arguments(
-        job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
-    )
-    if marks := read_meta_entry(job.meta, SAFE_TEXT):
-        arguments = restore_safe_text(arguments, marks, json.loads(job.payload))
-    if definition.upcast is not None:
-        arguments = definition.upcasted(arguments, job.payload_version)
-    if read_scheduled_slot(job.meta) is not None:
-        arguments = from_scheduled_run(definition.receiver, arguments)
-    return arguments
 
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
