@@ -283,6 +283,29 @@ def check_stored_schedules(
     # The app registry is not ready when this module is imported.
     from ..administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
 
+    return [
+        Warning(text, obj=subject, id="pgjobs.W031")
+        for subject, text in _ask_shards(databases, find_warnings)
+    ]
+
+
+@register(Tags.database)
+def check_waiting_jobs(
+    databases: Sequence[str] | None = None, **kwargs: Any
+) -> list[CheckMessage]:
+    """Warn of waiting jobs that this code can't run."""
+    from .waiting_jobs import find_warnings  # noqa: PLC0415
+
+    return [
+        Warning(text, hint=hint, id="pgjobs.W035")
+        for text, hint in _ask_shards(databases, find_warnings)
+    ]
+
+
+def _ask_shards(
+    databases: Sequence[str] | None, find: Callable[[str], Iterable[tuple[str, str]]]
+) -> list[tuple[str, str]]:
+    """Return what ``find`` yields for those of the databases that hold jobs."""
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]
     except ImproperlyConfigured:
@@ -292,18 +315,14 @@ def check_stored_schedules(
     unopened: list[Any] = [
         connections[alias] for alias in aliases if not connections[alias].connection
     ]
-    warnings: list[CheckMessage] = [
-        Warning(text, obj=subject, id="pgjobs.W031")
-        for alias in aliases
-        for subject, text in find_warnings(alias)
-    ]
+    findings = [finding for alias in aliases for finding in find(alias)]
     for connection in unopened:
         # Close a pool that this check has opened. The forks of "test --parallel" would share it
         # instead of using their own databases.
         if is_test_run() and getattr(connection, "pool", None):
             connection.close()
             connection.close_pool()
-    return warnings
+    return findings
 
 
 @register(Tags.database, deploy=True)

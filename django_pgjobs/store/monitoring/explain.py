@@ -13,7 +13,7 @@ from ..sql import statement, statement_names
 #: Rare or optional statements that may scan a whole table: tenant moves, the count before a bulk
 #: action, deleting whole days of history, the final check of --until-empty, max_backlog, the
 #: search for a Celery task whose send is in doubt or for the children of a cancelled workflow,
-#: the list of applied migrations, and the look of migrate for any job that has run.
+#: the list of applied migrations, and the checks of migrate on the stored jobs.
 _MAY_READ_ALL = (
     "move/",
     "administer/count_unfinished_jobs",
@@ -22,6 +22,7 @@ _MAY_READ_ALL = (
     "celery_tasks/find_sent_task",
     "claim/find_work_left",
     "handlers/list_applied_migrations",
+    "observe/count_unrunnable_jobs",
     "observe/has_run_jobs",
     "quotas/count_backlogs",
 )
