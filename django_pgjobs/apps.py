@@ -50,11 +50,13 @@ class PgJobsConfig(AppConfig):
         from .definitions.registry import registry  # noqa: PLC0415
         from .definitions.tenancy.schedule_keys import keep_key_on_save  # noqa: PLC0415
         from .models import ActiveJob, CompletedJob, CronSchedule  # noqa: PLC0415
+        from .models.jobs import JobQuerySet  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
         from .producer import web_requests  # noqa: F401, PLC0415
         from .routers import extend_routing  # noqa: PLC0415
 
         extend_routing()
+        JobQuerySet._stored_names = registry.stored_names  # noqa: SLF001
         for model in (ActiveJob, CompletedJob, CronSchedule):
             add_payload_lookups(model)
 

@@ -13,6 +13,7 @@ from django.db import connections
 
 from .adapters.task_objects import Task, TaskResult, is_task_result
 from .administration.job_names import name_of_job
+from .administration.known_names import full_job_name
 from .observability import diagnosis, errors
 from .observability.diagnosis import Diagnosis
 from .observability.scaling import read_wanted_slots
@@ -76,9 +77,9 @@ def error_groups(
 
     Errors are in the same group if they have the same class and passed through the same functions.
     """
-    name = None if job is None else name_of_job(job, TypeError)
     ids = None if tenants is None else [*map(plain_tenant, tenants)]
     _close_broken_connections()
+    name = None if job is None else full_job_name(name_of_job(job, TypeError))
     return errors.error_groups(within=parse_duration(within), job=name, tenants=ids, limit=limit)
 
 

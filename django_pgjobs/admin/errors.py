@@ -18,6 +18,7 @@ from ..administration.access.tenants import tenant_scope
 from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
+from ..definitions.registry import registry
 from ..observability.durations import time_since
 from ..observability.errors import is_muted
 from ..observability.status.health import DEAD_WITHIN
@@ -116,9 +117,10 @@ def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Page
     return page
 
 
-def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
+def read_errors(request: HttpRequest, job: str | None, **options: Any) -> list[ErrorRow] | None:
     """Return the error groups for the ``read_error_groups`` options, or None on a timeout."""
     settings = get_settings()
+    options["job_names"] = None if job is None else registry.stored_names(job)
     options["tenants"] = tenant_scope(request.user)
 
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:

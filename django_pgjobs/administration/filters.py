@@ -7,7 +7,7 @@ the matching ids in batches, so that no statement has to read a whole table.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Set
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Any, Final, Literal, NoReturn, Self, TypeAlias
@@ -31,6 +31,7 @@ from ..store.administer import (
     read_last_id,
 )
 from ..store.execute import Executor
+from .job_names import JobOrName, name_of_job, selected_names
 
 #: The maximum number of rows that one statement examines.
 EXAMINED_AT_MOST: Final = 10_000
@@ -52,6 +53,7 @@ class ChosenJobs:
         after_id: int,
         until_id: int,
         tenants: frozenset[int] | None = None,
+        former_names: Sequence[str] | None = None,
     ) -> FoundJobs:
         """Return the chosen jobs that exist, in one batch."""
         ids = [job_id for job_id in self.ids if after_id < job_id <= until_id]
@@ -83,7 +85,8 @@ class UnfinishedFilter(_Filter):
     """Selects the unfinished jobs that match every given value.
 
     Attributes:
-        job: the job name.
+        job: a job, or its full or short name. Its former names are included, but a former name
+            selects only itself.
         queue: the queue name.
         tenant: an id, a UUID, a string or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
@@ -96,7 +99,7 @@ class UnfinishedFilter(_Filter):
         OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch``.
     """
 
-    job: str | None = None
+    job: JobOrName | None = None
     queue: str | None = None
     tenant: Tenant | None = None
     batch: int | None = None
@@ -117,6 +120,7 @@ class UnfinishedFilter(_Filter):
         after_id: int,
         until_id: int,
         tenants: frozenset[int] | None = None,
+        former_names: Sequence[str] | None = None,
     ) -> FoundJobs:
         """Return the next batch of matching unfinished jobs."""
         return find_unfinished_jobs(
@@ -124,7 +128,7 @@ class UnfinishedFilter(_Filter):
             after_id=after_id,
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
-            **filter_parameters(self, tenants),
+            **filter_parameters(self, tenants, former_names),
         )
 
 
@@ -135,7 +139,8 @@ class UnsuccessfulFilter(_Filter):
 
     Attributes:
         status: ``dead`` or ``cancelled``.
-        job: the job name.
+        job: a job, or its full or short name. Its former names are included, but a former name
+            selects only itself.
         queue: the queue name.
         tenant: an id, a UUID, a string or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
@@ -152,7 +157,7 @@ class UnsuccessfulFilter(_Filter):
     """
 
     status: str = JobStatus.DEAD.value
-    job: str | None = None
+    job: JobOrName | None = None
     queue: str | None = None
     tenant: Tenant | None = None
     batch: int | None = None
@@ -178,6 +183,7 @@ class UnsuccessfulFilter(_Filter):
         after_id: int,
         until_id: int,
         tenants: frozenset[int] | None = None,
+        former_names: Sequence[str] | None = None,
     ) -> FoundJobs:
         """Return the next batch of matching dead or cancelled jobs."""
         return find_unsuccessful_jobs(
@@ -188,12 +194,13 @@ class UnsuccessfulFilter(_Filter):
             fingerprint=self.fingerprint,
             error_classes=self.error_classes.split(",") if self.error_classes else None,
             own_only=self.fault is not None,
-            **filter_parameters(self, tenants),
+            **filter_parameters(self, tenants, former_names),
         )
 
 
 #: Each filter has a ``find`` method, which returns the next batch of matches with
 #: ``after_id < id <= until_id``. If ``tenants`` is given, it leaves out other tenants' jobs.
+#: ``former_names`` defaults to those that the code declares for the filter's job.
 JobFilter: TypeAlias = ChosenJobs | UnfinishedFilter | UnsuccessfulFilter
 
 
@@ -245,13 +252,24 @@ def may_have_more(found: FoundJobs) -> bool:
     return found.examined >= EXAMINED_AT_MOST
 
 
+def list_former_names(wanted: JobFilter) -> list[str]:
+    """Return the former names that a filter selects beside its own job name."""
+    if isinstance(wanted, ChosenJobs) or wanted.job is None:
+        return []
+    return list(selected_names(wanted.job)[1:])
+
+
 def filter_parameters(
-    wanted: UnfinishedFilter | UnsuccessfulFilter, tenants: frozenset[int] | None
+    wanted: UnfinishedFilter | UnsuccessfulFilter,
+    tenants: frozenset[int] | None,
+    former_names: Sequence[str] | None = None,
 ) -> FilterParams:
     """Return a filter's values as statement parameters, limited to ``tenants`` if given."""
+    if former_names is None:
+        former_names = list_former_names(wanted)
     return FilterParams(
         status=wanted.status and JobStatus(wanted.status).value,
-        job_name=wanted.job,
+        stored_names=None if wanted.job is None else [name_of_job(wanted.job), *former_names],
         queue=wanted.queue,
         tenants=_allowed_tenants(plain_tenant(wanted.tenant), tenants),
         batch_id=wanted.batch,
@@ -270,9 +288,11 @@ def _allowed_tenants(tenant: int | None, allowed: frozenset[int] | None) -> list
 def _check_common_fields(
     wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]
 ) -> None:
-    """Validate the fields that both filters have, and normalize the tenant and the times."""
+    """Validate the fields that both filters have, and normalize the job, tenant and times."""
     if type(wanted.all) is not bool:
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
+    if wanted.job is not None:
+        object.__setattr__(wanted, "job", name_of_job(wanted.job))
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
     object.__setattr__(wanted, "tenant", _tenant_id(wanted.tenant))

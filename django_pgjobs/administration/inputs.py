@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TypeAlias, TypeVar
 
@@ -20,6 +21,7 @@ from ..producer.handles.enqueued import EnqueuedJob
 from .bulk import KINDS
 from .filters import UnfinishedFilter, UnsuccessfulFilter
 from .job_names import JobOrName
+from .known_names import full_job_name
 from .operations.moves import check_destination
 
 Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
@@ -58,12 +60,18 @@ def read_duration(value: object) -> timedelta:
 
 
 def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
-    """Return ``matching`` if it is a filter of this kind, or of either kind by default."""
+    """Return ``matching`` with its job's full name. It must be of this kind, or of either."""
+    _check_kind(matching, kind)
+    if not isinstance(matching.job, str):
+        return matching
+    return replace(matching, job=full_job_name(matching.job))
+
+
+def _check_kind(matching: Filter, kind: type[Filter] | None) -> None:
     kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
     if not isinstance(matching, kinds):
         expected = " or ".join(filter_class.__name__ for filter_class in kinds)
         raise OperationError(f"Expected an {expected}, not {matching!r}.")
-    return matching
 
 
 def read_bulk_options(
@@ -76,7 +84,7 @@ def read_bulk_options(
     """Check that a bulk action fits its filter and options, and return the options to store."""
     if not isinstance(action, str) or action not in KINDS:
         raise OperationError(f"The action must be one of {', '.join(KINDS)}, not {action!r}.")
-    check_filter(matching, KINDS[action].filter)
+    _check_kind(matching, KINDS[action].filter)
     for name, value in {"at": at, "queue": queue, "job": job}.items():
         if value is not None and name not in KINDS[action].options:
             other_action = next(key for key, kind in KINDS.items() if name in kind.options)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
 from ..adapters.task_objects import Task, get_task_definition, is_task
@@ -21,8 +22,8 @@ def name_of_job(job: JobOrName, error: type[Exception] = OperationError) -> str:
     return job.name if isinstance(job, Job) else job
 
 
-def current_and_former_names(job: JobOrName) -> tuple[str, ...]:
-    """Return the names that a job may be stored under, the current one first.
+def selected_names(job: JobOrName) -> tuple[str, ...]:
+    """Return the stored names that a job or a full name selects: see ``Registry.stored_names``.
 
     Raises:
         OperationError: no job could have this name, or the task has another backend.
@@ -32,13 +33,27 @@ def current_and_former_names(job: JobOrName) -> tuple[str, ...]:
         raise OperationError(
             f"A job name must be text of 1 to {MAX_NAME_BYTES} bytes, not {short_repr(name)}."
         )
-    definition = registry.find(name)
-    return definition.names if definition else (name,)
+    return registry.stored_names(name)
+
+
+def without_included(names: Sequence[str]) -> list[str]:
+    """Drop repeats, and former names beside their current one, so that no job counts twice."""
+    included = {former for name in names for former in registry.stored_names(name)[1:]}
+    return [name for name in dict.fromkeys(names) if name not in included]
+
+
+def with_former_names(lookups: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ORM lookups in which one on ``job_name`` includes that job's former names."""
+    expanded = dict(lookups)
+    if "job_name" in lookups and len(names := registry.stored_names(lookups["job_name"])) > 1:
+        del expanded["job_name"]
+        expanded["job_name__in"] = names
+    return expanded
 
 
 def load_job(job: JobOrName) -> JobDefinition:
     """Return a job's definition, or raise OperationError if it can't be enqueued by name."""
-    name = current_and_former_names(job)[0]
+    name = selected_names(job)[0]
     definition = registry.load(name)
     if definition is None:
         raise OperationError(registry.explain_missing(name))

@@ -253,6 +253,15 @@ class Registry:
             return self._definitions.get(name)
         return definition
 
+    def stored_names(self, name: str) -> tuple[str, ...]:
+        """Return the names that a filter on ``name`` selects, starting with that one.
+
+        A current name includes the former ones. A former name selects only itself, or purging the
+        old jobs would delete the new ones.
+        """
+        definition = self.find(name)
+        return definition.names if definition and definition.name == name else (name,)
+
     def peek(self, name: str) -> JobDefinition | None:
         """Like ``find``, but never import anything. For code that runs during an import."""
         return self._definitions.get(name)

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Protocol, Self
+from typing import Any, ClassVar, Protocol, Self
 
 from django.db import models
 from django.db.models.expressions import RawSQL
@@ -43,6 +43,9 @@ class _Job(Protocol):
 class JobQuerySet(models.QuerySet[Any]):
     """Chainable filters for jobs, for example ``pending().of_queue("email")``."""
 
+    # The app replaces it with ``registry.stored_names``, which is in a higher layer.
+    _stored_names: ClassVar[Callable[[str], Iterable[str]]] = staticmethod(lambda name: [name])
+
     def waiting(self) -> Self:
         """Return the jobs that are not due yet."""
         return self.filter(status__in=sorted(WAITING))
@@ -60,7 +63,7 @@ class JobQuerySet(models.QuerySet[Any]):
         return self.filter(queue_name=queue_name)
 
     def of_job(self, job_name: str | _Job | Task) -> Self:
-        """Return the jobs with a name, or those of a ``@job`` or a task, under any of its names.
+        """Return the jobs of a ``@job``, a task or a full name. A former name selects only itself.
 
         Raises:
             TypeError: the function is not a job, or the task has another backend.
@@ -73,7 +76,7 @@ class JobQuerySet(models.QuerySet[Any]):
             return self.filter(job_name__in=definition.names)
         if callable(job_name) or hasattr(job_name, "enqueue"):
             raise TypeError(f"{job_name!r} is not declared with @job. Pass the job's name.")
-        return self.filter(job_name=job_name)
+        return self.filter(job_name__in=JobQuerySet._stored_names(job_name))
 
     def of_tenant(self, tenant_id: Tenant) -> Self:
         """Return the jobs of one tenant."""

@@ -8,6 +8,7 @@ from datetime import timedelta
 
 from ..conf import get_connection
 from ..definitions.attempts.errors import fingerprint_and_older_forms
+from ..definitions.registry import registry
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
@@ -31,7 +32,7 @@ def error_groups(
     Args:
         connection: the database connection. Defaults to Django's.
         within: include attempts that finished within this period.
-        job: include only jobs with this name.
+        job: include only the jobs that this name selects.
         tenants: include only these tenants.
         bars: the number of time buckets in each group's ``trend``.
         limit: the maximum number of groups.
@@ -39,10 +40,11 @@ def error_groups(
         first_within: how far back to search for a group's first attempt; at least ``within``.
     """
     connection = connection or get_connection()
+    job_names = None if job is None else registry.stored_names(job)
     groups = read_error_groups(
         connection,
         within=within,
-        job=job,
+        job_names=job_names,
         tenants=tenants,
         bars=bars,
         limit=limit,
@@ -50,7 +52,9 @@ def error_groups(
         first_within=first_within,
     )
     fingerprints = [group.fingerprint for group in groups]
-    counts = count_failed_jobs(connection, fingerprints, within=within, job=job, tenants=tenants)
+    counts = count_failed_jobs(
+        connection, fingerprints, within=within, job_names=job_names, tenants=tenants
+    )
     return [replace(group, jobs=jobs) for group, jobs in zip(groups, counts, strict=True)]
 
 

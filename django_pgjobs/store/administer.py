@@ -124,7 +124,7 @@ class FilterParams(TypedDict):
     """A filter as statement parameters. None matches any value."""
 
     status: str | None
-    job_name: str | None
+    stored_names: list[str] | None
     queue: str | None
     tenants: list[int] | None
     batch_id: int | None

@@ -32,7 +32,7 @@ def test_the_hook_of_a_celery_task_is_found_only_by_name_or_queue():
     job = pending_job(job_name=SETTLE)
 
     assert find().ids == []
-    assert find(job_name=SETTLE).ids == find(queue="default").ids == [job.id]
+    assert find(stored_names=[SETTLE]).ids == find(queue="default").ids == [job.id]
 
 
 def test_found_jobs_are_in_order_and_the_running_ones_are_counted():

@@ -9,6 +9,7 @@ from django.http import HttpRequest
 
 from ...administration import operations
 from ...administration.access.actors import User, has_permission
+from ...administration.job_names import without_included
 from ...models import Breaker
 from ...observability.tenant_names import replace_hashed_ids
 from ...translation import gettext as _
@@ -86,7 +87,7 @@ def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> 
 def _read_errors(request: HttpRequest, job_names: Sequence[str]) -> list[ErrorRow] | None:
     """Return the errors of a breaker's first jobs in the last hour, or None on a timeout."""
     rows: list[ErrorRow] = []
-    for name in job_names[:_NAMES_AT_MOST]:
+    for name in without_included(job_names)[:_NAMES_AT_MOST]:
         errors = read_recent_errors(request, name)
         if errors is None:
             return None

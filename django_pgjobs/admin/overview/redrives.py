@@ -69,9 +69,10 @@ class Redrive:
         # problems, except those of a user who is limited to some tenants.
         if job_filter.fault is not None and self.action.tenants is not None:
             return False
+        job_names = {job_filter.job, *self.action.options.get("former_names", ())}
         # The name of a problem of dead jobs is their fingerprint.
         return (
-            job_filter.job in {None, problem.job_name}
+            (job_filter.job is None or problem.job_name in job_names)
             and job_filter.fingerprint in {None, problem.name}
             and job_filter.error_classes in {None, problem.error_classes}
         )

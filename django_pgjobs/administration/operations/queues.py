@@ -12,6 +12,7 @@ from django.utils import timezone
 
 from ...conf import get_connection
 from ...definitions.definition import queue_problems
+from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...models.job_names import JobPause
@@ -21,7 +22,7 @@ from ...store.pauses import read_job_pauses, release_resumed_jobs
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
-from ..job_names import JobOrName, current_and_former_names
+from ..job_names import JobOrName, selected_names
 from .reasons import check_reason
 
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
@@ -167,7 +168,7 @@ def pause_job(
         OperationError: the name or the reason is invalid, or ``until`` is in the past.
     """
     require(actor, PAUSE_QUEUE)
-    names = current_and_former_names(name)
+    names = selected_names(name)
     check_reason(reason)
     check_until(until)
     values = {
@@ -193,7 +194,7 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
         OperationError: the name or the reason is invalid.
     """
     require(actor, PAUSE_QUEUE)
-    names = current_and_former_names(name)
+    names = selected_names(name)
     check_reason(reason)
     with transaction.atomic(using=get_connection().alias):
         # The job may have been renamed since it was paused.
@@ -202,6 +203,11 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
             for job_pause in read_job_pauses(get_connection())
             if {*job_pause.job_names} & {*names}
         ]
+        definition = registry.find(names[0])
+        if definition and definition.name != names[0] and definition.name in pauses:
+            raise OperationError(
+                f"{names[0]} is paused as a former name of {definition.name}. Resume that job."
+            )
         deleted, _ = JobPause.objects.filter(pk__in=pauses).delete()
         if not deleted:
             return False

@@ -11,6 +11,7 @@ from django.db.models.fields.json import KT
 from django.db.models.lookups import In
 from django.utils.text import Truncator
 
+from ...administration.job_names import selected_names
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
@@ -59,7 +60,8 @@ class Command(ShardCommand):
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         check_period(options)
         check_queues(options["queue"], self.warn)
-        return options | {"job": resolve_jobs(options["job"], self.warn)}
+        names = resolve_jobs(options["job"], self.warn)
+        return options | {"job": [stored for name in names for stored in selected_names(name)]}
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()

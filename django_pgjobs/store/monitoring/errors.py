@@ -203,7 +203,7 @@ def read_error_groups(
     connection: Executor,
     *,
     within: timedelta,
-    job: str | None = None,
+    job_names: Collection[str] | None = None,
     tenants: Collection[int] | None = None,
     bars: int = BARS,
     limit: int,
@@ -215,7 +215,7 @@ def read_error_groups(
 
     Args:
         within: the period in which attempts are counted.
-        job: only the errors of jobs with this name.
+        job_names: only the errors of jobs with these names.
         bars: the number of time buckets in each ``trend``.
         skipped: the number of groups on earlier pages.
         dead_for: the period in which dead jobs are counted. None means all history.
@@ -230,7 +230,7 @@ def read_error_groups(
         "within": within,
         "dead_since": None if dead_for is None else now - dead_for,
         "first_since": None if first_within is None else now - first_within,
-        "job_name": job,
+        "stored_names": None if job_names is None else list(job_names),
         "tenants": None if tenants is None else list(tenants),
         "most": _COUNT_AT_MOST,
         "bars": bars,
@@ -245,14 +245,14 @@ def count_failed_jobs(
     fingerprints: list[str],
     *,
     within: timedelta,
-    job: str | None = None,
+    job_names: Collection[str] | None = None,
     tenants: Collection[int] | None = None,
 ) -> list[int]:
     """Return the number of jobs for each fingerprint."""
     params = {
         "fingerprints": fingerprints,
         "since": read_now(connection) - within,
-        "job_name": job,
+        "stored_names": None if job_names is None else list(job_names),
         "tenants": None if tenants is None else list(tenants),
         "most": _COUNT_AT_MOST,
     }

@@ -177,16 +177,16 @@ LIMIT %(limit)s::integer
 
 -- observe/read_error_groups: group recent failed attempts by fingerprint, those with dead jobs first.
 --
--- since        timestamptz  only attempts that finished after this time
--- within       interval     the time from `since` until now
--- dead_since   timestamptz  only count jobs that died after this time; null for all
--- first_since  timestamptz  search for the first attempt from here, no later than `since`; null for all history
--- job_name     text         only jobs with this name; null for all
--- tenants      bigint[]     only these tenants; null for all
--- most         int          count only this many of each group's latest attempts
--- bars         int          the number of time buckets in `trend`
--- limit        int          return only this many of the most frequent groups
--- skipped      int          the number of groups on earlier pages
+-- since         timestamptz  only attempts that finished after this time
+-- within        interval     the time from `since` until now
+-- dead_since    timestamptz  only count jobs that died after this time; null for all
+-- first_since   timestamptz  search for the first attempt from here, no later than `since`; null for all history
+-- stored_names  text[]       only jobs with these names; null for all
+-- tenants       bigint[]     only these tenants; null for all
+-- most          int          count only this many of each group's latest attempts
+-- bars          int          the number of time buckets in `trend`
+-- limit         int          return only this many of the most frequent groups
+-- skipped       int          the number of groups on earlier pages
 --
 -- However many attempts have failed, it reads only `most` rows per group, plus a few.
 --
@@ -290,7 +290,7 @@ ORDER BY buried.count > 0 DESC,
 --
 -- fingerprints  text[]       the error groups
 -- since         timestamptz  only attempts that finished after this time
--- job_name      text         only jobs with this name; null for all
+-- stored_names  text[]       only jobs with these names; null for all
 -- tenants       bigint[]     only these tenants; null for all
 -- most          int          read only this many of each group's latest attempts
 --

@@ -62,7 +62,7 @@ def test_former_names_are_paused_too(declare):
     for name in ("old", "new"):
         factories.pending_job(job_name=name, payload={})
 
-    operations.pause_job("old")
+    operations.pause_job("new")
     assert run_jobs() == []
     operations.resume_job("new")
     assert len(run_jobs()) == 2

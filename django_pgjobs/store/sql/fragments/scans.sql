@@ -32,7 +32,7 @@
 FROM job_attempts
 WHERE job_attempts.fingerprint = @fingerprint
     AND job_attempts.finished_at > %(since)s::timestamptz
-    AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
+    AND (%(stored_names)s::text[] IS NULL OR job_attempts.job_name = ANY (%(stored_names)s::text[]))
     AND @is_of_tenants(job_attempts)
 ORDER BY job_attempts.finished_at DESC
 
