@@ -56,17 +56,36 @@ class RedriveCheck:
 
 @dataclass(frozen=True, slots=True)
 class OutcomeCounts:
-    """The number of redriven jobs with each outcome.
+    """The number of redriven jobs with each outcome. Each job is counted once.
 
     Attributes:
-        failed: jobs that failed another attempt, whether or not they will be retried.
-        dead: jobs that finished without success or were deleted.
+        cancelled: jobs that were cancelled or deleted.
+        retrying: unfinished jobs that have failed another attempt.
+        snoozed: jobs that have started and postponed themselves, such as waiting workflows.
+        untried: jobs that are waiting for their first attempt, or running it.
     """
 
     completed: int = 0
-    failed: int = 0
     dead: int = 0
-    unfinished: int = 0
+    cancelled: int = 0
+    retrying: int = 0
+    snoozed: int = 0
+    untried: int = 0
+
+    @property
+    def failed(self) -> int:
+        """The jobs that have failed again, whether or not another attempt follows."""
+        return self.dead + self.retrying
+
+    @property
+    def undecided(self) -> int:
+        """The unfinished jobs that haven't failed again."""
+        return self.snoozed + self.untried
+
+    @property
+    def unfinished(self) -> int:
+        """The jobs that may still complete."""
+        return self.retrying + self.undecided
 
 
 def redrive_jobs(

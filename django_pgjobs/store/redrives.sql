@@ -190,25 +190,24 @@ WHERE wanted.key IS NOT NULL
 -- ids    bigint[]
 -- since  timestamptz  the earliest time at which any of them was redriven
 --
--- Returns one row: `completed`, `failed` (failed another attempt, whether or not a retry follows),
--- `dead` (finished without success, or purged) and `unfinished`.
+-- Returns one row, which counts each job once: `completed`, `dead`, `cancelled` (or deleted), `retrying`
+-- (unfinished after a failed attempt), `snoozed` and `untried` (no attempt has ended yet).
 -- Index   jobs_active_pkey; jobs_completed_pkey, in the partitions since then
 SELECT count(*) FILTER (WHERE finished.status = 'completed')::integer AS completed,
-    count(*) FILTER (
-        WHERE finished.status > 'completed'
-            -- `attempt` already includes a running attempt.
-            OR unfinished.attempt > (unfinished.status = 'running')::integer
-    )::integer AS failed,
+    count(*) FILTER (WHERE finished.status = 'dead')::integer AS dead,
     count(*) FILTER (
         WHERE unfinished.id IS NULL
-            AND finished.status IS DISTINCT FROM 'completed'
-    )::integer AS dead,
-    count(unfinished.id)::integer AS unfinished
+            AND coalesce(finished.status, 'cancelled') = 'cancelled'
+    )::integer AS cancelled,
+    count(*) FILTER (WHERE unfinished.has_failed)::integer AS retrying,
+    count(*) FILTER (WHERE NOT unfinished.has_failed AND unfinished.status = 'retryable')::integer AS snoozed,
+    count(*) FILTER (WHERE NOT unfinished.has_failed AND unfinished.status <> 'retryable')::integer AS untried
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
 LEFT JOIN LATERAL (
     SELECT jobs_active.id,
         jobs_active.status,
-        jobs_active.attempt
+        -- `attempt` already includes a running attempt.
+        jobs_active.attempt > (jobs_active.status = 'running')::integer AS has_failed
     FROM jobs_active
     WHERE jobs_active.id = wanted.id
     LIMIT 1

@@ -158,7 +158,7 @@ def test_a_redrive_counts_its_deleted_successes(connection):
 
     assert not CompletedJob.objects.exists()
     assert count_redrive_outcomes(connection, ids, since=ago(2 * DAY)) == OutcomeCounts(
-        completed=1, dead=1
+        completed=1, cancelled=1
     )
 
 

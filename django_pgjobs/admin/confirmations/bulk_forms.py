@@ -16,7 +16,7 @@ from ...administration.operations.moves import check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.durations import local_time
-from ...parsing import ParseError, parse_datetime
+from ...parsing import ParseError, parse_datetime, parse_decimal
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import BIGINT, is_storable, reason_field
@@ -24,6 +24,10 @@ from ..common.fields import IntegerField, TenantField
 from ..common.links import parse_url_id
 from ..common.shards import SHARD_PARAMETER
 from ..jobs.filters import StatusField
+
+#: The parameter that holds the query string of the list that a confirmation was opened from. The
+#: name is Django's.
+LIST_PARAMETER: Final = "_changelist_filters"
 
 #: The number of jobs that a trial redrives before the rest.
 _TRIAL: Final = 5
@@ -88,7 +92,7 @@ def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFil
         return ChosenJobs(tuple(validate_job_ids(ids)))
     form = FilterForm(query)
     # Ignoring an unknown parameter would apply the action to more jobs than intended.
-    allowed_names = {SHARD_PARAMETER, *(field.name for field in fields(kind))}
+    allowed_names = {SHARD_PARAMETER, LIST_PARAMETER, *(field.name for field in fields(kind))}
     if unknown := sorted(name for name in query if query[name] and name not in allowed_names):
         raise OperationError(_("This action cannot filter by %(name)s.") % {"name": unknown[0]})
     if not form.is_valid():
@@ -129,19 +133,34 @@ class RescheduleForm(BulkForm):
         return super().arguments() | {"options": options}
 
 
-class RedriveForm(BulkForm):
-    """Also asks how fast to redrive."""
+class _RateField(forms.FloatField):
+    """Accepts a decimal point or a decimal comma, in any language."""
 
-    pace = forms.ChoiceField(
-        choices=[(name, name) for name in ("trial", "rate", "all")], initial="trial"
+    def to_python(self, value: Any) -> float | None:
+        try:
+            return float(parse_decimal(value, marks=".,")) if value and value.strip() else None
+        except ParseError as error:
+            raise forms.ValidationError(error.translated) from None
+
+
+class RedriveForm(BulkForm):
+    """Also asks how fast to redrive. Each field applies, whatever the others say."""
+
+    pace = forms.ChoiceField(choices=[(name, name) for name in ("trial", "all")], initial="trial")
+    rate = _RateField(
+        label=gettext_lazy("Jobs per second"),
+        help_text=gettext_lazy("Leave empty for no limit."),
+        min_value=0.01,
+        max_value=1_000,
+        required=False,
+        widget=forms.TextInput({"inputmode": "decimal", "size": 5}),
     )
-    rate = forms.FloatField(min_value=0.01, max_value=1_000, initial=10, required=False)
     stops = forms.BooleanField(required=False, initial=True)
 
     def arguments(self) -> dict[str, Any]:
         data = self.cleaned_data
         pace = Pace(
-            rate=(data["rate"] or 1.0) if data["pace"] == "rate" else None,
+            rate=data["rate"],
             trial=_TRIAL if data["pace"] == "trial" else 0,
             tolerance=_TOLERANCE if data["stops"] else None,
         )

@@ -30,6 +30,7 @@ class Pace:
         rate: jobs per second; None for no limit.
         trial: process this many jobs first, and the rest once they have completed; 0 for no trial.
         tolerance: stop when this fraction of the redriven jobs has failed again; None for never.
+            To stop in time, a redrive then starts with ten jobs, and speeds up as they finish.
     """
 
     rate: float | None = None
@@ -82,8 +83,8 @@ def next_batch(pace: Pace, counts: OutcomeCounts, *, done: int, elapsed: timedel
         elapsed: the time since the last batch.
     """
     is_in_trial = 0 < done <= pace.trial
-    if is_in_trial and counts.dead:
-        return Batch(size=0, stopped={"dead": counts.dead, "of": done})
+    if is_in_trial and (unsuccessful := counts.dead + counts.cancelled):
+        return Batch(size=0, stopped={"dead": unsuccessful, "of": done})
     outcomes = counts.completed + counts.failed
     has_too_many_failures = (
         pace.tolerance is not None
@@ -97,14 +98,20 @@ def next_batch(pace: Pace, counts: OutcomeCounts, *, done: int, elapsed: timedel
         return Batch(size=0)
     if pace.trial and not done:
         return Batch(size=pace.trial)
-    return _throttled(pace.rate, elapsed)
+    max_size = BATCH if pace.tolerance is None else min(BATCH, _room_in_window(counts))
+    return _throttled(pace.rate, elapsed, max_size)
 
 
-def _throttled(rate: float | None, elapsed: timedelta) -> Batch:
+def _room_in_window(counts: OutcomeCounts) -> int:
+    """Slow start: allow as many untried jobs as have been tried, so that failures show in time."""
+    tried = counts.completed + counts.failed + counts.cancelled + counts.snoozed
+    return max(0, max(_MIN_OUTCOMES, tried) - counts.untried)
+
+
+def _throttled(rate: float | None, elapsed: timedelta, max_size: int) -> Batch:
     """Token bucket: allow one job for each token accumulated since the last batch."""
-    # ``BATCH`` is the maximum size of a batch.
     if rate is None:
-        return Batch(BATCH)
-    tokens = min(elapsed.total_seconds() * rate, max(1.0, _MAX_BURST_SECONDS * rate), BATCH)
+        return Batch(max_size)
+    tokens = min(elapsed.total_seconds() * rate, max(1.0, _MAX_BURST_SECONDS * rate), max_size)
     size = int(tokens)
     return Batch(size, unused_time=timedelta(seconds=(tokens - size) / rate))

@@ -43,7 +43,8 @@ def work_on(act_id: int) -> int:
         if act is None:
             return 0
         outcomes = count_recent_outcomes(act)
-        pace = Pace(rate=act.rate, trial=act.trial, tolerance=act.tolerance)
+        tolerance = act.tolerance if KINDS[act.act].tracks_outcomes else None
+        pace = Pace(rate=act.rate, trial=act.trial, tolerance=tolerance)
         batch = next_batch(pace, outcomes, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:
             acts.filter(pk=act_id).update(ended_at=Now(), stopped=batch.stopped)

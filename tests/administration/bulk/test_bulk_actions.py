@@ -155,29 +155,36 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
         (Pace(rate=5_000), OutcomeCounts(), 0, 1, Batch(1_000)),
         (Pace(rate=0.25), OutcomeCounts(), 0, 3600, Batch(1)),
         (Pace(rate=10), OutcomeCounts(), 0, 0.5, Batch(5)),
-        (Pace(), OutcomeCounts(failed=10, dead=10, unfinished=1), 11, 9, Batch(1_000)),
-        (Pace(trial=5), OutcomeCounts(completed=4, failed=1, unfinished=1), 5, 9, Batch(0)),
+        (Pace(), OutcomeCounts(dead=10, untried=1), 11, 9, Batch(1_000)),
+        (Pace(trial=5), OutcomeCounts(completed=4, retrying=1), 5, 9, Batch(0)),
         (
             Pace(tolerance=0),
-            OutcomeCounts(failed=10),
+            OutcomeCounts(retrying=10),
             99,
             9,
             Batch(0, stopped={"failed": 10, "of": 10}),
         ),
-        (Pace(trial=5), OutcomeCounts(unfinished=4), 4, 9, Batch(0)),
+        (Pace(trial=5), OutcomeCounts(untried=4), 4, 9, Batch(0)),
         (Pace(trial=5), OutcomeCounts(completed=5, dead=1), 6, 9, Batch(1_000)),
         (Pace(trial=5), OutcomeCounts(), 0, 0, Batch(5)),
-        (Pace(trial=5), OutcomeCounts(completed=4, unfinished=1), 5, 9, Batch(0)),
+        (Pace(trial=5), OutcomeCounts(completed=4, snoozed=1), 5, 9, Batch(0)),
         (Pace(trial=5), OutcomeCounts(completed=5), 5, 9, Batch(1_000)),
         (
             Pace(tolerance=0.1),
-            OutcomeCounts(completed=9, failed=1),
+            OutcomeCounts(completed=9, dead=1),
             99,
             9,
             Batch(0, stopped={"failed": 1, "of": 10}),
         ),
-        (Pace(tolerance=0.1), OutcomeCounts(completed=8, failed=1), 99, 9, Batch(1_000)),
-        (Pace(tolerance=0.1), OutcomeCounts(completed=99, failed=9), 99, 9, Batch(1_000)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=8, retrying=1), 9, 9, Batch(10)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=99, dead=9), 108, 9, Batch(108)),
+        (Pace(tolerance=0.1), OutcomeCounts(), 0, 0, Batch(10)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=5, untried=25), 30, 9, Batch(0)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=1_000), 5_000, 0, Batch(1_000)),
+        (Pace(tolerance=0.1), OutcomeCounts(snoozed=20, cancelled=20), 40, 9, Batch(40)),
+        (Pace(tolerance=0.1, rate=500), OutcomeCounts(untried=7), 7, 9, Batch(3)),
+        (Pace(tolerance=0.1, rate=2), OutcomeCounts(completed=99), 99, 1, Batch(2)),
+        (Pace(trial=5), OutcomeCounts(cancelled=5), 5, 9, Batch(0, stopped={"dead": 5, "of": 5})),
     ],
 )
 def test_the_next_batch_depends_on_the_pace_and_the_outcomes(wanted, ends, done, elapsed, batch):
@@ -250,12 +257,32 @@ def test_the_failures_of_all_batches_count_toward_the_tolerance(db, monkeypatch)
     assert work_through(act).stopped == {"failed": 10, "of": 10}
 
 
-def test_a_cancelled_or_purged_trial_job_counts_as_dead(db):
-    job = factories.cancelled_job()
+def test_each_redriven_job_has_one_outcome(db):
+    jobs = [
+        factories.completed_job(),
+        factories.dead_job(),
+        factories.cancelled_job(),
+        factories.failed_job(),
+        factories.running_job(attempt=2),
+        factories.waiting_job(JobStatus.RETRYABLE, due_in=SECOND, attempt=0),
+        factories.pending_job(),
+        factories.running_job(),
+    ]
+    purged = 2**62
+    ids = [purged, *(job.pk for job in jobs)]
 
-    assert count_redrive_outcomes(
-        connections["default"], [job.pk, 2**62], since=PAST
-    ) == OutcomeCounts(failed=1, dead=2)
+    assert count_redrive_outcomes(connections["default"], ids, since=PAST) == OutcomeCounts(
+        completed=1, dead=1, cancelled=2, retrying=2, snoozed=1, untried=2
+    )
+
+
+def test_a_tolerance_does_not_slow_an_action_whose_jobs_cannot_fail(db):
+    factories.pending_jobs(11)
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=11, pace=Pace(tolerance=0.1))
+
+    bulk.work_on(act.pk)
+
+    assert not ActiveJob.objects.exists()
 
 
 def test_a_cancellation_does_not_count_its_own_jobs_as_failures(db):
