@@ -130,3 +130,25 @@ def test_the_permission_to_pause_a_queue_keeps_the_button_that_resumes_it(client
     overview = client_of("view_activejob", "pause_queue").get(ADMIN)
 
     assert f"{url('queueconfig', 'resume')}?queue=email" in links_in(overview)
+
+
+@pytest.mark.parametrize("may_view", [True, False])
+def test_the_page_of_a_job_name_is_linked_only_for_viewers_of_unfinished_jobs(client_of, may_view):
+    client = client_of("view_completedjob", *(["view_activejob"] if may_view else []))
+    job = factories.dead_job(job_name="tests.noop")
+
+    for page in (url("completedjob", "change", job.pk), f"{url('completedjob')}?job=tests.noop"):
+        links = links_in(client.get(page))
+        assert (f"{url('activejob', 'name')}?job=tests.noop" in links) is may_view
+
+
+@pytest.mark.parametrize("may_view", [True, False])
+def test_a_bulk_retry_is_offered_only_to_viewers_of_finished_jobs(client_of, may_view):
+    extra = "view_completedjob" if may_view else "view_activejob"
+    client = client_of("view_jobattempt", "redrive_job", extra)
+    dead = factories.dead_job(fingerprint="f")
+    factories.JobAttemptFactory(job_id=dead.pk, fingerprint="f", outcome="failed")
+
+    links = links_in(client.get(url("jobattempt", "errors")))
+
+    assert any(link.startswith(url("completedjob", "redrive")) for link in links) is may_view

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Set
 from functools import cache
 from typing import Any, Final
 
@@ -75,7 +76,7 @@ def without_dead_links(html: str) -> SafeString:
 
 
 def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
-    """Like ``without_dead_links``, but also unlink the lists and rows that the user may not view.
+    """Like ``without_dead_links``, but also unlink the pages that the user may not view.
 
     The model's admin decides, so a project's ``has_view_permission()`` applies.
     """
@@ -84,16 +85,20 @@ def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
         return without_dead_links(html)
 
     @cache
-    def is_forbidden(model: str) -> bool:
-        return not _may_view(site, request, model)
+    def is_forbidden(model: str, is_extra_page: bool) -> bool:
+        # The list and the rows of either job table show the jobs of both.
+        is_shared = model in _JOB_MODELS and not is_extra_page
+        return not _may_view(site, request, _JOB_MODELS if is_shared else {model})
+
+    def unlink(link: re.Match[str]) -> str:
+        model = link["model"] or link["job_model"]
+        return f'href="{NO_PAGE}' if is_forbidden(model, not link["model"]) else link[0]
 
     root = re.escape(escape(overview_url(request)))
-    list_or_row = rf'href="{root}(?P<model>\w+)/([^/"?]+/change/)?(?=["?#])'
-    html = re.sub(
-        list_or_row,
-        lambda link: f'href="{NO_PAGE}' if is_forbidden(link["model"]) else link[0],
-        html,
-    )
+    list_or_row = r'(?P<model>\w+)/([^/"?]+/change/)?'
+    # Such as a bulk action, or the page of a job name.
+    extra_page = rf"(?P<job_model>{'|'.join(_JOB_MODELS)})/[a-z-]+/"
+    html = re.sub(rf'href="{root}(?:{list_or_row}|{extra_page})(?=["?#])', unlink, html)
     return without_dead_links(html)
 
 
@@ -105,9 +110,7 @@ def _find_site(request: HttpRequest) -> AdminSite | None:
     return getattr(owner, "admin_site", None)
 
 
-def _may_view(site: AdminSite, request: HttpRequest, model: str) -> bool:
-    # The pages of either table show the jobs of both.
-    names = _JOB_MODELS if model in _JOB_MODELS else {model}
+def _may_view(site: AdminSite, request: HttpRequest, names: Set[str]) -> bool:
     pages = [
         site.get_model_admin(model_class)
         for model_class in apps.get_app_config("django_pgjobs").get_models()
