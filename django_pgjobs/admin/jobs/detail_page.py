@@ -28,6 +28,7 @@ from ...definitions.attempts.typed_results import result_data_for_display
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
+from ...observability.database.findings import format_number
 from ...observability.diagnosis import Condition, diagnose_row
 from ...observability.jobs.lock_waits import explain_lock_wait
 from ...observability.jobs.obstacles import attempts_of
@@ -59,11 +60,16 @@ from .facts import find_usual_times
 from .handler_state import HandlerState, read_handler_state
 from .headlines import job_headline
 from .list_page import TITLES
-from .relatives import find_schedule, link_jobs, read_relatives
+from .relatives import find_clones, find_schedule, link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
 
 #: Attempts per page, counting from the newest.
 ATTEMPTS_SHOWN: Final = 100
+
+#: Arguments with more characters than this in all are cut, to this number and length.
+_MAX_ARGUMENTS_LENGTH: Final = 65_536
+_CUT_ARGUMENTS_SHOWN: Final = 50
+_CUT_LENGTH: Final = 1_000
 
 #: The number of finished jobs with the same name that the typical run time is based on.
 _USUAL_SAMPLE_SIZE: Final = 1_000
@@ -185,6 +191,7 @@ def show_job(page: ExtraPagesAdmin, request: HttpRequest, object_id: str) -> Htt
         log_note=explain_missing_log(job, attempts) if shows_payloads else "",
         schedule=find_schedule(page.admin_site, request, job),
         cursor=saved_cursor and CURSOR.show(job.pk, saved_cursor.cursor),
+        clones=find_clones(job, tenants),
         relatives=read_relatives(page.admin_site, request, job),
         shows_payloads=shows_payloads,
         **(_payload_context(job) if shows_payloads else {}),
@@ -344,18 +351,29 @@ def _payload_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         # A Celery task's payload is its message. Show the call that it contains.
         call = read_call(arguments)
         pairs = (show_call(call) if call else masked).items()
-        return context | {
-            "arguments": [
-                (format_json_value(name), format_json_value(value)) for name, value in pairs
-            ],
-            "files": list(files.items()),
-        }
-    return context | {
-        "arguments": [(name, display(value)) for name, value in masked.items()],
-        "files": list(files.items()),
-        "code": None if files else _enqueue_code(job, arguments),
-        "clone_form": CloneForm(job) if definition else None,
-    }
+        texts = [(format_json_value(name), format_json_value(value)) for name, value in pairs]
+    else:
+        texts = [(name, display(value)) for name, value in masked.items()]
+    context["files"] = list(files.items())
+    if sum(len(name) + len(text) for name, text in texts) > _MAX_ARGUMENTS_LENGTH:
+        # The code and the clone form would each repeat the whole text.
+        return context | {"arguments": _shorten_arguments(texts), "are_arguments_cut": True}
+    if not context["task_id"]:
+        context["code"] = None if files else _enqueue_code(job, arguments)
+        context["clone_form"] = CloneForm(job) if definition else None
+    return context | {"arguments": texts}
+
+
+def _shorten_arguments(texts: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the first arguments, with only the start and the length of each long text."""
+
+    def shorten(text: str) -> str:
+        if len(text) <= _CUT_LENGTH:
+            return text
+        length = _("%(count)s characters") % {"count": format_number(len(text))}
+        return f"{text[:_CUT_LENGTH]}… ({length})"
+
+    return [(shorten(name), shorten(text)) for name, text in texts[:_CUT_ARGUMENTS_SHOWN]]
 
 
 def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:

@@ -1,4 +1,4 @@
-"""What a job's page links to: its schedule, its dependencies, and the jobs that it names."""
+"""What a job's page links to: its schedule, dependencies, clones and the jobs that it names."""
 
 from __future__ import annotations
 
@@ -14,20 +14,24 @@ from django.utils.html import conditional_escape, format_html
 from django.utils.safestring import SafeString, mark_safe
 
 from ...conf import get_connection
-from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
 from ...models.internal import JobDependency
 from ...schema.job_meta import SCHEDULE
+from ...states import JobStatus
 from ...store.gates.chains import ChainLink, list_chain
 from ...store.monitoring.server import read_only
 from ...translation import gettext as _
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import admin_url
 from ..common.pagers import Paged, Pager
+from ..common.timeouts import with_timeout
 from .columns import state_badge
 from .tables import visible_jobs, visible_rows
 
 #: Dependencies and dependents per page.
 _RELATIVES_SHOWN: Final = 40
+
+_CLONES_SHOWN: Final = 10
 
 #: A job's id in a sentence, such as "#23".
 _REFERENCE: Final = re.compile(r"(#[0-9]{1,18}\b)")
@@ -74,6 +78,21 @@ def find_schedule(
     if rows is None or not name:
         return None
     return rows.filter(name=name, tenant_id=job.tenant_id).only("name").first()
+
+
+def find_clones(job: ActiveJob | CompletedJob, tenants: frozenset[int] | None) -> list[int]:
+    """Return the newest clones of a dead or cancelled job, whose work a retry would repeat.
+
+    ``tenants`` are those that the user may see; None means all. A clone may have another tenant.
+    """
+    if job.status not in {JobStatus.DEAD, JobStatus.CANCELLED}:
+        return []
+    # The subject has an index.
+    entries = AuditEntry.objects.filter(subject=job.job_name, act="clone job", details__of=job.pk)
+    if tenants is not None:
+        entries = entries.filter(tenants__within=sorted(tenants))
+    ids = entries.order_by("-pk").values_list("details__ids__0", flat=True)[:_CLONES_SHOWN]
+    return with_timeout(lambda: sorted(ids)) or []
 
 
 def read_relatives(
