@@ -61,10 +61,19 @@ from ..common.shards import ask_available_shards, shard_down_message, with_shard
 from ..common.tenancy import shows_tenants
 from ..jobs.columns import preview_payload
 from ..jobs.filters import suggested_queues
+from ..jobs.search import prefixed
 from ..jobs.tables import hides_some_jobs, visible_ids, without_group_by
 from . import bulk_texts as texts
 from .base import Confirmation
-from .bulk_forms import BulkForm, FilterForm, MoveForm, RedriveForm, RescheduleForm, parse_filter
+from .bulk_forms import (
+    LIST_PARAMETER,
+    BulkForm,
+    FilterForm,
+    MoveForm,
+    RedriveForm,
+    RescheduleForm,
+    parse_filter,
+)
 
 #: A request that skips the confirmation processes at most this many batches, to avoid a timeout.
 _DIRECT_BATCHES: Final = 10
@@ -191,7 +200,7 @@ class BulkConfirmation(Confirmation[Selection]):
             "paragraphs": [text for alias in effects for text in effects[alias]],
             "title": title,
             "button": button,
-            "back": admin_url(request, page.opts.model_name, status=query.get("status")),
+            "back": _url_of_list(page, request),
             "address": f"{request.path}?{selection.query.urlencode()}",
             "blocked_url": _url_of_blocked_jobs(request, selection.wanted),
             "seen": summary,
@@ -285,6 +294,19 @@ def _restrict(page: ExtraPagesAdmin, request: HttpRequest, wanted: JobFilter) ->
             _("This filter could match jobs that are hidden from you. Select jobs instead.")
         )
     return wanted
+
+
+def _url_of_list(page: ExtraPagesAdmin, request: HttpRequest) -> str:
+    """Return the URL of the list that the user came from, or else of one with the same filter."""
+    query = request.GET
+    if LIST_PARAMETER in query:
+        list_query = QueryDict(query[LIST_PARAMETER]).urlencode()
+        return f"{admin_url(request, page.opts.model_name)}?{list_query}"
+    fields: dict[str, Any] = {
+        name: query.get(name) for name in ("status", "job", "queue", "tenant")
+    }
+    terms = [prefixed(name, query[name]) for name in ("batch", "fingerprint") if query.get(name)]
+    return admin_url(request, page.opts.model_name, q=" ".join(terms), **fields)
 
 
 def _url_of_blocked_jobs(request: HttpRequest, wanted: JobFilter) -> str | None:

@@ -9,6 +9,7 @@ page, such as their last attempts, the waits of workflows, and typical run times
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from typing import Any, Final
@@ -84,40 +85,43 @@ def preview_arguments(job: Any) -> str:
 
 
 def preview_payload(payload: Any, job_name: str = "") -> str:
-    """Format a payload on one line, such as ``order_id=88412 size='large' card=…``.
-
-    Encrypted arguments are shown only on the job's own page, so that nobody sees them by accident.
-    ``payload`` is None if it was too large to load.
-    """
-    if not isinstance(payload, dict):
-        return "…" if payload is None else str(mask(payload))[:_PREVIEW_LENGTH]
-    payload = unguard_payload(payload)
-    hidden = encrypted_names(payload) | referenced_files(payload).keys()
-    try:
-        arguments = decode_stored(
-            {name: None if name in hidden else value for name, value in payload.items()}
-        )
-    except UndecodablePayload:
-        return str(mask(payload))[:_PREVIEW_LENGTH]
-    # A Celery task's payload is its message. Show the call that it contains.
-    if arguments.keys() == {"envelope", "body"} and (call := read_call(arguments)):
-        text = summarize(mask_secrets(call))
-    else:
-        # A task's hidden arguments have no names, so they can't be shown by name.
-        show = mask_arguments if hidden else show_arguments
-        masked = show(job_name, arguments)
-        text = _format_arguments(job_name, masked, hidden)
+    """Format a payload on one line, such as ``order_id=88412 size='large' card=…``."""
+    masked = mask_payload(payload, job_name)
+    text = masked if isinstance(masked, str) else _format_arguments(job_name, masked)
     return text if len(text) <= _PREVIEW_LENGTH else f"{text[:_PREVIEW_LENGTH]}…"
 
 
-def _format_arguments(job_name: str, arguments: dict[str, Any], hidden: set[str]) -> str:
+def mask_payload(payload: Any, job_name: str) -> dict[str, Any] | str:
+    """Return what a list may show of a payload: its masked arguments by name, or else a text.
+
+    An argument that is encrypted or in a file has the value ``...``. Encrypted arguments are shown
+    only on the job's own page, so that nobody sees them by accident. ``payload`` is None if it was
+    too large to load.
+    """
+    if not isinstance(payload, dict):
+        return "…" if payload is None else str(mask(payload))
+    payload = unguard_payload(payload)
+    hidden = encrypted_names(payload) | referenced_files(payload).keys()
+    arguments = {name: None if name in hidden else value for name, value in payload.items()}
+    with suppress(UndecodablePayload):
+        arguments = decode_stored(arguments)
+    # A Celery task's payload is its message. Show the call that it contains.
+    if arguments.keys() == {"envelope", "body"} and (call := read_call(arguments)):
+        return summarize(mask_secrets(call))
+    # A task's hidden arguments have no names, so they can't be shown by name.
+    show = mask_arguments if hidden else show_arguments
+    masked = show(job_name, arguments)
+    return {name: ... if name in hidden else value for name, value in masked.items()}
+
+
+def _format_arguments(job_name: str, arguments: dict[str, Any]) -> str:
     """Format each argument with its name. For an email, show only its recipients."""
     if job_name in EMAIL_JOBS and "recipients" in arguments:
         if isinstance(recipients := arguments["recipients"], list):
             return ", ".join(map(str, recipients))
         arguments = {"recipients": recipients}
     return " ".join(
-        f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
+        f"{name}=…" if value is ... else f"{name}={_literal(value)}"
         for name, value in arguments.items()
     )
 

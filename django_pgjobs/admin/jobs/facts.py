@@ -22,7 +22,7 @@ from ...translation import gettext as _
 from ..overview.hosts import workers_with_liveness
 
 #: The states that a job's last attempt explains.
-_AFTER_FAILURE: Final = frozenset(
+AFTER_FAILURE: Final = frozenset(
     {JobStatus.FAILED, JobStatus.RETRYABLE, JobStatus.DEAD, JobStatus.CANCELLED}
 )
 
@@ -80,13 +80,13 @@ def read_row_details(
 
     With ``with_last_failures``, read each job's last failure, whatever has happened to it since.
     """
-    failed = [job for job in jobs if with_last_failures or job.status in _AFTER_FAILURE]
+    failed = [job for job in jobs if with_last_failures or job.status in AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     workers = list(workers_with_liveness().only("queues", "is_draining"))
     responsive = [worker for worker in workers if not worker.is_unresponsive]
     queues = list(QueueConfig.objects.only("paused"))
-    attempts = _last_attempts(failed, shows_payloads=shows_payloads)
+    attempts = last_attempts(failed, shows_payloads=shows_payloads)
     if with_last_failures:
         attempts = attempts.filter(Q(outcome__in=FAILURES) | _IS_STEP_FAILURE)
     return RowDetails(
@@ -103,9 +103,10 @@ def read_row_details(
     )
 
 
-def _last_attempts(
+def last_attempts(
     jobs: Sequence[ActiveJob | CompletedJob], *, shows_payloads: bool
 ) -> QuerySet[Any]:
+    """Return the last unsuccessful attempt of each job, annotated with ``end_of_traceback``."""
     hidden = ["traceback", "log"] + ([] if shows_payloads else ["error_message"])
     attempts: QuerySet[Any] = (
         attempts_of(jobs)

@@ -31,13 +31,14 @@ PERIODS: Final = {
 }
 
 
-#: The parameter of a bulk action's URL that filters by each column.
+#: The parameter of a bulk action's URL that stands for each lookup.
 _BULK_PARAMETERS: Final = {
     "job_name": "job",
     "queue_name": "queue",
     "tenant_id": "tenant",
     "batch_id": "batch",
     "fingerprint": "fingerprint",
+    "completed_at__gte": "since",
 }
 
 
@@ -89,7 +90,7 @@ class StatusField(forms.ChoiceField):
 
 @dataclass(frozen=True, slots=True)
 class JobListFilter:
-    """A filter on jobs in any state.
+    """A filter on jobs in any state. It selects a list's rows, counts, bulk actions and CSV file.
 
     Attributes:
         columns: Exact values by column, from the form's fields. The search has its own.
@@ -116,17 +117,14 @@ class JobListFilter:
         """Return the conditions on columns, which determine the index to use."""
         return self._conditions(model) | self.search.columns
 
-    def as_bulk_parameters(self) -> dict[str, Any] | None:
-        """Return the filter as bulk action parameters, or None if they can't express it."""
-        column_values = self.columns | self.search.columns
+    def as_bulk_parameters(self, model: type[models.Model]) -> dict[str, Any] | None:
+        """Return the conditions on a table as a bulk action's parameters, if it has them all."""
+        lookups = self.column_filters(model)
         # The list adds its own state.
-        column_values.pop("status", None)
-        if not (self.search.has_only_columns and column_values.keys() <= _BULK_PARAMETERS.keys()):
+        lookups.pop("status", None)
+        if not (self.search.has_only_columns and lookups.keys() <= _BULK_PARAMETERS.keys()):
             return None
-        values = {_BULK_PARAMETERS[name]: value for name, value in column_values.items()}
-        if self.period is not None:
-            values["since"] = (timezone.now() - self.period).isoformat()
-        return values
+        return {_BULK_PARAMETERS[lookup]: value for lookup, value in lookups.items()}
 
     def _conditions(self, model: type[models.Model]) -> dict[str, Any]:
         """Return the lookups from the form's fields, without those from the search text."""

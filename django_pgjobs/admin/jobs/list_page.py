@@ -23,27 +23,19 @@ from django.urls import NoReverseMatch
 from django.utils.text import Truncator
 
 from ...administration.access.tenants import tenant_scope
-from ...models.steps import JobStep
 from ...observability.tenant_keys import tenant_labels_for_jobs
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
 from ..common.base import ExtraPagesAdmin, may_see_payloads
-from ..common.csv_export import export_jobs
-from ..common.links import admin_url, is_on_site
+from ..common.links import admin_url
 from ..common.tenancy import shows_tenants
 from ..common.timeouts import cached_with_timeout, with_timeout
-from ..confirmations.bulk import (
-    CANCEL,
-    MOVE,
-    PURGE_FINISHED,
-    PURGE_UNFINISHED,
-    REDRIVE,
-    RESCHEDULE,
-    BulkConfirmation,
-)
+from ..confirmations.bulk import REDRIVE
+from .bulk_buttons import offer_bulk_buttons
 from .columns import COLUMNS, Column, preview_arguments
 from .counts import Count, count_jobs
+from .export import export_jobs
 from .facts import RowDetails, read_row_details
 from .filters import JobFilterForm, JobListFilter
 from .lists import (
@@ -65,8 +57,6 @@ PAGE: Final = 100
 
 _FILTERS: Final = ("q", "queue", "job", "tenant", "since")
 
-_RETRYING: Final = frozenset({JobStatus.FAILED, WorkflowState.STEP_RETRY})
-
 TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
     JobStatus.RUNNING: gettext_lazy("Running jobs"),
@@ -80,21 +70,6 @@ TITLES: Final[dict[State | None, Any]] = {
     JobStatus.COMPLETED: gettext_lazy("Completed jobs"),
     JobStatus.DEAD: gettext_lazy("Dead jobs"),
     JobStatus.CANCELLED: gettext_lazy("Cancelled jobs"),
-}
-
-
-#: The labels of each bulk action's two buttons: for the selected jobs, and for all matching ones.
-#: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
-_BULK_BUTTON_LABELS: Final = {
-    "cancel": (gettext_lazy("Cancel selected…"), gettext_lazy("Cancel all %(count)s…")),
-    "redrive": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
-    "reschedule": (
-        gettext_lazy("Reschedule selected…"),
-        gettext_lazy("Reschedule all %(count)s…"),
-    ),
-    "retry": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
-    "move": (gettext_lazy("Move selected…"), gettext_lazy("Move all %(count)s…")),
-    "purge": (gettext_lazy("Delete selected…"), gettext_lazy("Delete all %(count)s…")),
 }
 
 
@@ -128,10 +103,7 @@ def show_jobs(
     state = None if error_message else form.state
     job_filter = None if error_message else form.wanted
     if job_filter and "csv" in request.GET:
-        pages = partial(_export_pages, jobs, state, job_filter)
-        return export_jobs(
-            pages, shows_payloads=shows_payloads, shows_workers=not is_tenant_restricted
-        )
+        return export_jobs(jobs, state, job_filter, shows_workers=not is_tenant_restricted)
     # Read the page. If it is empty, explain what was searched.
     result = None
     position = request.GET.get("after")
@@ -143,17 +115,15 @@ def show_jobs(
         elif not result.jobs and any(request.GET.get(name) for name in _FILTERS):
             error_message = job_filter.search.hint
             notes = explain_empty(request, form, jobs, partial(_find_first_match, jobs))
-    # Count the jobs for the tabs.
-    page_has_all_matches = (
-        state is None and result is not None and result.next is None and not position
-    )
-    counts: dict[str, Count] = {}
-    if job_filter:
-        counts = _count_by_state(
-            request, jobs, job_filter, result, page_has_all_matches=page_has_all_matches
-        )
+    # The matching jobs, if they all fit on this page.
+    all_matches = result.jobs if result and result.next is None and not position else None
+    counts = _count_by_state(request, jobs, job_filter, state, all_matches) if job_filter else {}
     tabs = list(_tabs(request, jobs, counts, state))
-    count = next((tab.count for tab in tabs if tab.is_current), None)
+    buttons = []
+    is_filter_inexact = False
+    if state and job_filter:
+        buttons = offer_bulk_buttons(request, state, job_filter, counts, all_matches)
+        is_filter_inexact = job_filter.as_bulk_parameters(LISTS_BY_STATE[state].model) is None
     shown_page = result or Page(jobs=[], next=None, is_cut=False)
     # What the cells show besides a job's own row, such as its last error.
     row_details = with_timeout(
@@ -174,27 +144,11 @@ def show_jobs(
         blocked_url=_blocked_url(request, counts) if state == JobStatus.FAILED else None,
         state=state and state.label,
         order_label=_order_label(request, state),
-        acts=_offered_buttons(request, state, job_filter, count, counts),
-        # True if a bulk action can't express the filter, so that it can't apply to all matches.
-        is_filter_inexact=job_filter and job_filter.as_bulk_parameters() is None,
+        acts=buttons,
+        is_filter_inexact=is_filter_inexact,
+        has_unfinished_in_period=bool(job_filter and job_filter.period) and state not in FINAL,
         **_rows_context(request, shown_page, state, row_details),
     )
-
-
-def _offered_buttons(
-    request: HttpRequest,
-    state: State | None,
-    job_filter: JobListFilter | None,
-    count: str | None,
-    counts: dict[str, Count],
-) -> list[BulkButtons]:
-    """Return the bulk buttons. There are none on the "All" tab, or on a tab without matches."""
-    if not state or not job_filter:
-        return []
-    if count == "0" or not job_filter.can_match_status(LISTS_BY_STATE[state].status):
-        return []
-    offers_all = _can_act_on_all(state, counts)
-    return list(bulk_buttons_for(request, state, job_filter, count, offers_all))
 
 
 def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
@@ -202,21 +156,6 @@ def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
     if counts.get(JobStatus.BLOCKED) == Count(0):
         return None
     return _query_string(request, status=JobStatus.BLOCKED.value)
-
-
-def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
-    """Return whether an action on all jobs would stay within this tab.
-
-    A bulk action selects by status. If other tabs share this one's status, they must be empty.
-    """
-    shares_its_status = bool(LISTS_BY_STATE[state].extra_filter)
-    if not shares_its_status:
-        return True
-    others = {JobStatus.RETRYABLE, *WorkflowState} - {state}
-    if all(counts.get(other) == Count(0) for other in others):
-        return True
-    # Without stored steps there are no workflows, so all jobs with this status are snoozed.
-    return state == JobStatus.RETRYABLE and not JobStep.objects.exists()
 
 
 def read_page_in_time(
@@ -238,19 +177,6 @@ def _find_first_match(
     return page.jobs if page else []
 
 
-def _export_pages(
-    jobs: dict[Any, models.QuerySet[Any]], state: State | None, job_filter: JobListFilter
-) -> Iterator[list[Any]]:
-    """Yield the jobs of each page."""
-    position: str | None = None
-    while True:
-        page = read_page(jobs, state, job_filter, position=position, size=1_000)
-        yield page.jobs
-        position = page.next
-        if position is None:
-            return
-
-
 def _error_text(form: JobFilterForm) -> str:
     return " ".join(str(text) for errors in form.errors.values() for text in errors)
 
@@ -259,11 +185,13 @@ def _count_by_state(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
     job_filter: JobListFilter,
-    page: Page | None,
-    *,
-    page_has_all_matches: bool,
+    current: State | None,
+    all_matches: list[Any] | None,
 ) -> dict[str, Count]:
-    """Return the number of jobs in each state, or {} if counting would be too expensive."""
+    """Return the number of jobs in each state, except where counting would be too expensive.
+
+    ``all_matches`` are the jobs of the ``current`` tab, or None if they don't fit on the page.
+    """
     lists = {
         str(state): job_list
         for state, job_list in LISTS_BY_STATE.items()
@@ -280,10 +208,11 @@ def _count_by_state(
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
         return cached_with_timeout(request, count_tabs, "counts", key) or {}
-    if not (page_has_all_matches and page):
+    if all_matches is None:
         return {}
-    # The page already holds every job that matches the search.
-    states = Counter(map(str, find_states(page.jobs)))
+    if current:
+        return {str(current): Count(len(all_matches))}
+    states = Counter(map(str, find_states(all_matches)))
     return {name: Count(states[name]) for name in lists}
 
 
@@ -326,7 +255,7 @@ def _tabs(
             yield Tab(
                 label=state.label.capitalize(),
                 url=_query_string(request, status=state.value),
-                count=str(counts[str(state)]) if counts else None,
+                count=str(counts[str(state)]) if str(state) in counts else None,
                 is_current=state == current,
                 meaning=STATE_DESCRIPTIONS[state],
             )
@@ -408,67 +337,3 @@ def _order_label(request: HttpRequest, state: State | None) -> str:
     if state == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
     return str((LISTS_BY_STATE[state] if state else WHOLE_TABLE_LISTS[0]).order_label)
-
-
-@dataclass(frozen=True, slots=True)
-class BulkButtons:
-    """The two buttons of a bulk action: for the selected jobs, and for all matching jobs.
-
-    Both lead to the action's confirmation page.
-    ``address_of_all`` is None if the confirmation page cannot express the list's filter.
-    """
-
-    label: str
-    address: str
-    label_of_all: str
-    address_of_all: str | None
-    is_primary: bool
-
-
-def bulk_buttons_for(
-    request: HttpRequest,
-    state: State,
-    job_filter: JobListFilter,
-    count: str | None,
-    offers_all: bool,
-) -> Iterator[BulkButtons]:
-    """Yield the bulk actions that the user may take on jobs in a status, most likely first.
-
-    ``count`` is the formatted number of matching jobs, or None if they were not counted.
-    ``offers_all`` says whether to offer the button for all matching jobs too.
-    """
-    bulk_filter = job_filter.as_bulk_parameters()
-    stored_status = str(LISTS_BY_STATE[state].status)
-    model = "completedjob" if state in FINAL else "activejob"
-    for action in _actions_for(state):
-        if not (action.is_allowed(request) and is_on_site(request, model)):
-            continue
-        is_retry = action is RESCHEDULE and state in _RETRYING
-        label, label_of_all = _BULK_BUTTON_LABELS["retry" if is_retry else action.name]
-        url = admin_url(request, model, action.name)
-        url_of_all = None
-        if offers_all and bulk_filter is not None:
-            url_of_all = admin_url(
-                request, model, action.name, status=stored_status, **bulk_filter
-            )
-        yield BulkButtons(
-            label=str(label),
-            address=url,
-            label_of_all=label_of_all % {"count": count or ""},
-            address_of_all=url_of_all,
-            is_primary=is_retry or action is REDRIVE,
-        )
-
-
-def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
-    if state == JobStatus.COMPLETED:
-        return ()
-    if state in FINAL:
-        return REDRIVE, PURGE_FINISHED
-    if state == JobStatus.RUNNING:
-        return (CANCEL,)
-    if state == WorkflowState.WAITING:
-        return CANCEL, MOVE, PURGE_UNFINISHED
-    if state in _RETRYING:
-        return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED
-    return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

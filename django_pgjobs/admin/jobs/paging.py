@@ -22,7 +22,7 @@ from .filters import JobListFilter
 from .lists import LISTS_BY_STATE, WHOLE_TABLE_LISTS, JobList, State
 
 #: The list doesn't read payloads of this many bytes or more.
-_LARGE_PAYLOAD_BYTES: Final = 8_000
+LARGE_PAYLOAD_BYTES: Final = 8_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ def _next_start(
 def _without_large_columns(
     jobs: models.QuerySet[Any], *, shows_payloads: bool
 ) -> models.QuerySet[Any]:
-    """Defer the large columns, and annotate ``small_payload`` if the payload is small."""
+    """Defer the large columns, and annotate ``payload_size`` and ``small_payload``."""
     fields = {field.name for field in jobs.model._meta.fields}
     jobs = jobs.defer(*fields & {"payload", "meta", "result", "log"})
     if not shows_payloads:
@@ -160,11 +160,11 @@ def _without_large_columns(
     without_data = Func(F("payload"), template="%(expressions)s - 'data'")
     without_content = Func(F("payload"), template="%(expressions)s - 'content'")
     small = Case(
-        When(payload_size__lt=_LARGE_PAYLOAD_BYTES, then=F("payload")),
+        When(payload_size__lt=LARGE_PAYLOAD_BYTES, then=F("payload")),
         When(job_name__in=EVENT_JOBS, then=without_data),
         When(job_name__in=EMAIL_JOBS, then=without_content),
     )
-    light: models.QuerySet[Any] = jobs.alias(payload_size=size).annotate(small_payload=small)
+    light: models.QuerySet[Any] = jobs.annotate(payload_size=size, small_payload=small)
     return light
 
 

@@ -485,8 +485,8 @@ def test_invalid_ids_redirect_or_are_not_found(operator):
 
 
 @pytest.mark.slow
-def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator):
-    factories.pending_job(job_name="tests.noop")
+def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator, small_pages):
+    factories.pending_jobs(3, job_name="tests.noop")
 
     by_part = operator.get(JOBS, {"status": "pending", "q": "noo"}).text
     by_name = operator.get(JOBS, {"status": "pending", "job": "tests.noop"}).text

@@ -147,15 +147,16 @@ def test_the_admin_tells_a_steps_retry_from_a_snooze(operator, viewer, pay, erro
 
 
 def test_an_action_on_all_step_retries_never_reaches_snoozed_jobs(operator, pay, errors):
-    def offers_all(status):
+    def covered_by_all(status):
         acts = operator.get(url("activejob"), {"status": status}).context["acts"]
-        return acts[0].address_of_all is not None
+        return operator.get(acts[0].address_of_all).context["seen"].samples
 
-    pay.enqueue()
+    retrying = pay.enqueue()
     run_jobs()
-    assert offers_all("step_retry")
+    assert covered_by_all("step_retry") == [retrying.id]
     errors[:] = [lambda: Snooze(600)]
-    pay.enqueue()
+    snoozed = pay.enqueue()
     run_jobs()
 
-    assert (offers_all("step_retry"), offers_all("retryable")) == (False, False)
+    assert covered_by_all("step_retry") == [retrying.id]
+    assert covered_by_all("retryable") == [snoozed.id]

@@ -57,13 +57,14 @@ def test_waiting_workflows_are_listed_apart_from_snoozed_jobs(admin_client, star
 
 
 def test_an_action_on_all_jobs_never_reaches_the_other_list(admin_client, start):
-    def offers_all(status):
-        return listed(admin_client, status).context["acts"][0].address_of_all is not None
+    def covered_by_all(status):
+        address = listed(admin_client, status).context["acts"][0].address_of_all
+        return admin_client.get(address).context["seen"].samples
 
-    start(snoozes=True)
-    assert offers_all("retryable")
-    start()
-    assert (offers_all("retryable"), offers_all("waiting")) == (False, False)
+    snoozed = start(snoozes=True)
+    assert covered_by_all("retryable") == [snoozed.id]
+    waiting = start()
+    assert (covered_by_all("retryable"), covered_by_all("waiting")) == ([snoozed.id], [waiting.id])
 
 
 def test_a_user_reaches_only_the_workflows_of_their_tenants(
