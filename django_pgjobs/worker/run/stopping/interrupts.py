@@ -384,7 +384,8 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
     """Return those frames of a stack that may be interrupted, outermost first.
 
     A frame inherits the answer from its caller, unless its function is marked as ``interruptible``
-    or ``uninterruptible``. Without ``in_imports``, everything that an import runs is left out.
+    or ``uninterruptible``. Without ``in_imports``, everything that an import runs is left out. The
+    import system's own frames always are: an exception there can leave a module's lock held.
     """
     allowed_frames = []
     is_allowed = True
@@ -392,7 +393,7 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
         if is_import(frame) and not in_imports:
             break
         is_allowed = MAY_INTERRUPT.get(frame.f_code, is_allowed)
-        if is_allowed:
+        if is_allowed and not is_import(frame):
             allowed_frames.append(frame)
     return allowed_frames
 

@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.library_calls import LibraryCall
-from tests.fixtures.workers import PATIENCE
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.in_process import worker
 from tests.worker.run.stopping.late_calls import catching, run, short_patience
 
@@ -305,6 +305,43 @@ def test_an_import_finishes_even_if_it_is_the_projects(run, slow_module):
 
 def test_a_halt_ends_an_import(run, slow_module):
     assert run("import slow_module", kind=Halted) == []
+
+
+def test_a_halt_while_waiting_for_an_import_does_not_hang_the_other_importers(run, slow_module):
+    def start(target, *arguments):
+        thread = threading.Thread(target=target, args=arguments, daemon=True)
+        thread.start()
+        wait_until(lambda: is_waiting(thread), "the thread waits for the import")
+        return thread
+
+    def is_waiting(thread):
+        frame = interrupts.frames_of_thread(thread.ident)[0]
+        is_in_lock = frame.f_code.co_qualname == "_ModuleLock.acquire"
+        return interrupts.safe_points.is_in_call(frame) if is_in_lock else run.has_arrived(thread)
+
+    def handler():
+        __import__("slow_module")
+        run.seen.append("went on")
+
+    def is_wanted():
+        looks.append(None)
+        return halted.is_alive()
+
+    looks = []
+    start(__import__, "slow_module")
+    halted = start(run.handle, handler)
+    healthy = start(__import__, "slow_module")
+    interrupt = interrupts.Interrupt(halted.ident, Halted, threading.Lock(), is_wanted)
+    sender = threading.Thread(target=interrupt.send, daemon=True)
+    sender.start()
+    wait_until(lambda: len(looks) > 4 or not sender.is_alive(), "the sender has looked")
+    run.answer.release()
+    for thread in (halted, healthy, sender):
+        thread.join(PATIENCE)
+
+    assert not healthy.is_alive()
+    assert run.seen == ["imported"]
+    assert isinstance(run.ended_with, Halted)
 
 
 def test_a_traced_handler_gets_its_timeout_and_keeps_its_tracer(run):
