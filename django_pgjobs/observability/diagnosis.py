@@ -137,6 +137,8 @@ def diagnose_row(
     reasons = _explain(snapshot, job, conditions, for_display=for_display)
     # Follow the chain of jobs that it waits for, and add the reasons of each.
     seen = {job.pk}
+    # The search for a restart covers a cancelled job's ancestors, so the first such job is enough.
+    has_sought_restart = job.status == JobStatus.CANCELLED
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         other = find_job(next_id, without=_LARGE_COLUMNS)
         if other is None:
@@ -147,7 +149,10 @@ def diagnose_row(
         seen.add(next_id)
         snapshot = take_job_snapshot(other)
         checked, next_id = _check_conditions(snapshot, other)
-        reasons += _explain(snapshot, other, checked, for_display=for_display)
+        reasons += _explain(
+            snapshot, other, checked, for_display=for_display, seeks_restart=not has_sought_restart
+        )
+        has_sought_restart |= other.status == JobStatus.CANCELLED
     if next_id in seen and job.status not in FINAL:
         text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
         reasons.append(text % {"job": next_id})
@@ -190,6 +195,7 @@ def _explain(
     conditions: list[Condition],
     *,
     for_display: bool,
+    seeks_restart: bool = True,
 ) -> list[str]:
     """Return the reasons for one job.
 
@@ -198,7 +204,8 @@ def _explain(
     """
     if isinstance(job, CompletedJob):
         message = display_message(job.error_message) if for_display else job.error_message
-        return [_explain_finished(job, message if snapshot.shows_errors else None)]
+        restart = warn_of_restart(job) if seeks_restart else []
+        return [_explain_finished(job, message if snapshot.shows_errors else None, restart)]
     if job.status == JobStatus.RUNNING:
         return list(_explain_running(snapshot, job))
     unmet = [
@@ -307,7 +314,7 @@ def _explain_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
     return [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
 
 
-def _explain_finished(job: CompletedJob, message: str | None) -> str:
+def _explain_finished(job: CompletedJob, message: str | None, restart: list[str]) -> str:
     error = ": ".join(filter(None, (job.error_class, message))) or _("No reason was recorded")
     values = {
         "job": job.pk,
@@ -322,7 +329,7 @@ def _explain_finished(job: CompletedJob, message: str | None) -> str:
         if job.status == JobStatus.DEAD
         else _("Job #%(job)d was cancelled at %(time)s. %(error)s.")
     )
-    return " ".join([text % values, *warn_of_restart(job), advise_redrive(job)])
+    return " ".join([text % values, *restart, advise_redrive(job)])
 
 
 def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

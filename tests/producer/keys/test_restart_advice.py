@@ -7,6 +7,7 @@ import pytest
 from django_pgjobs import JobContext, enqueue_batch, get_job
 from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.models import CompletedJob
+from django_pgjobs.monitoring import diagnose
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.app.jobs import noop
@@ -71,6 +72,17 @@ def test_every_offer_names_the_successor(charge, ship, admin_client):
         "pgjobs_redrive", old.id, "--dry-run"
     )
     assert not forecasts.find_started_fallbacks([CompletedJob.objects.get(pk=old.id)])
+
+
+def test_a_cancelled_chain_is_searched_for_a_restart_only_once(django_assert_max_num_queries):
+    chain = [noop.enqueue()]
+    for _ in range(40):
+        chain.append(noop.using(after=chain[-1]).enqueue())
+    chain[0].cancel()
+    run_jobs()
+
+    with django_assert_max_num_queries(400):
+        assert diagnose(chain[-1]).status == "cancelled"
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
