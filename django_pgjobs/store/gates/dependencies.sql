@@ -346,7 +346,7 @@ WITH RECURSIVE dependents AS (
     SELECT given.id
     FROM unnest(%(ids)s::bigint[]) AS given (id)
     UNION
-    SELECT job_dependencies.job_id
+    SELECT child.job_id
     FROM dependents
     CROSS JOIN LATERAL unnest(
         ARRAY[
@@ -357,14 +357,18 @@ WITH RECURSIVE dependents AS (
             )
         ]
     ) AS parent (id)
-    JOIN job_dependencies ON job_dependencies.parent_id = parent.id
+    -- OFFSET 0 keeps this a lookup by parent. If the statistics say that the table is empty, a join would check
+    -- every edge at every level.
+    CROSS JOIN LATERAL (
+        SELECT job_dependencies.job_id FROM job_dependencies WHERE job_dependencies.parent_id = parent.id OFFSET 0
+    ) AS child
     WHERE (
             SELECT @is_cancelled_by_parents(jobs_completed) AND NOT @is_unneeded(jobs_completed)
             FROM jobs_completed
-            WHERE jobs_completed.id = job_dependencies.job_id
+            WHERE jobs_completed.id = child.job_id
             LIMIT 1
         )
-        AND job_dependencies.job_id <> ALL (%(without)s::bigint[])
+        AND child.job_id <> ALL (%(without)s::bigint[])
 )
 SELECT dependents.id
 FROM dependents

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import psycopg
 import pytest
-from django.db import connection
+from django.db import connection, transaction
 
 from django_pgjobs.store import finish
 from django_pgjobs.store.gates import batches, chains, dependencies, hooks
@@ -16,6 +18,11 @@ from tests.store.rows import OTHER, PAST, blocked_job, ids, select
 pytestmark = pytest.mark.django_db
 
 NOT_MET = "django_pgjobs.exceptions.DependencyNotMet"
+
+
+def blocks_fetched():
+    ours = "relnamespace = current_schema()::regnamespace"
+    return select("sum(pg_stat_get_xact_blocks_fetched(oid))", "pg_class", ours)[0]
 
 
 def test_a_dependent_waits_for_a_second_batch_that_is_unfinished():
@@ -275,6 +282,29 @@ def test_cancelled_dependents_are_found_through_a_batch_unless_its_member_is_lef
     assert (
         dependencies.find_dependents(connection, [parent.id], limit=9, without=[member.id]) == []
     )
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("tables")
+@pytest.mark.django_db(transaction=True)
+def test_following_a_chain_is_linear_even_if_the_statistics_say_there_are_no_edges(conninfo):
+    def blocks_to_follow(length):
+        chain = [pending_job(), *(cancelled_job(error_class=NOT_MET) for _ in range(length))]
+        with transaction.atomic(), psycopg.connect(conninfo, autocommit=True) as other:
+            for parent, child in pairwise(chain):
+                rows.add_dependency(child.id, parent.id)
+            # As autovacuum may, while the chain is being enqueued.
+            other.execute("ANALYZE job_dependencies")
+            before = blocks_fetched()
+            found = dependencies.find_dependents(connection, [chain[0].id], limit=999)
+            blocks = blocks_fetched() - before
+            transaction.set_rollback(True)
+        assert len(found) == length
+        return blocks
+
+    short = blocks_to_follow(20)
+
+    assert blocks_to_follow(200) < 25 * short
 
 
 def test_a_condition_is_not_unmet_while_a_batch_is_unfinished():
