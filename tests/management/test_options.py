@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, date, datetime, timedelta
+from itertools import takewhile
 from pkgutil import iter_modules
 
 import pytest
@@ -41,8 +42,9 @@ def parse(name, /, *arguments, **keywords):
 
 def lead_in(name, action):
     """Return what comes before a value: its flag, or the earlier positional arguments."""
-    earlier = [one.dest for one in parser_of(name)._actions if not one.option_strings]
-    return action.option_strings[:1] or earlier[: earlier.index(action.dest)]
+    positionals = [one for one in parser_of(name)._actions if not one.option_strings]
+    earlier = takewhile(lambda one: one.dest != action.dest, positionals)
+    return action.option_strings[:1] or [next(iter(one.choices or [one.dest])) for one in earlier]
 
 
 def find_samples(name, action):

@@ -20,6 +20,7 @@ from ...shards import ask_each
 from ...store.monitoring.stuck import list_limit_rules
 from ..arguments import add_reason_option, integer, tenant
 from ..interaction import shell_user
+from ..options import Many
 from ..shard_command import DatabaseCommand
 
 #: Written in place of a number, this removes the override.
@@ -50,7 +51,11 @@ class Command(DatabaseCommand):
         )
         parser.add_argument("--tenant", type=tenant, help="Only for this tenant.")
         parser.add_argument(
-            "--key", nargs="+", metavar="VALUE", help="Only for these values of the limit's by."
+            "--key",
+            action=Many,
+            split=False,
+            metavar="NAME=VALUE",
+            help="Only for this value of an argument in the limit's by. Repeat it for each.",
         )
         add_reason_option(parser)
 
@@ -62,7 +67,7 @@ class Command(DatabaseCommand):
         if not (given or resume):
             raise CommandError("Specify --concurrency, --per-period or --resume.")
         numbers = {option: None if value == _DEFAULT else value for option, value in given.items()}
-        if options["tenant"] is None and options["key"] is None:
+        if options["tenant"] is None and not options["key"]:
             subject = name
             override_limit(shell_user(), name, reason, resume=resume, **numbers)
         else:
@@ -80,21 +85,22 @@ class Command(DatabaseCommand):
             self.warn("The jobs are still paused by an override of 0.")
 
 
-def _read_key(name: str, tenant_id: int | None, texts: list[str] | None) -> str:
+def _read_key(name: str, tenant_id: int | None, texts: list[str]) -> str:
     """Return the stored key of a tenant, of typed values of ``by``, or of both."""
     chosen: dict[str, Any] = {} if tenant_id is None else {"tenant": tenant_id}
-    if texts is None:
+    if not texts:
         return stored_key(name, **chosen)
     declarations = [limit for limit in find_limit_declarations(name) if limit.by]
     if not declarations:
         # This raises, and says whether the limit is unknown or has no keys.
         return stored_key(name, key=texts, **chosen)
+    typed = {argument: value for argument, _sign, value in (text.partition("=") for text in texts)}
     for limit in declarations:
-        if len(limit.by) == len(texts):
-            typed = zip(limit.by, texts, strict=True)
-            values = tuple(read_key_part(limit, argument, text) for argument, text in typed)
+        if set(limit.by) == set(typed) and len(typed) == len(texts) and all(typed.values()):
+            values = tuple(read_key_part(limit, part, typed[argument]) for argument in limit.by)
             return stored_key(name, key=values if len(values) > 1 else values[0], **chosen)
-    raise CommandError(f"--key needs one value for each of: {', '.join(declarations[0].by)}.")
+    wanted = " ".join(f"--key {argument}=VALUE" for argument in declarations[0].by)
+    raise CommandError(f"A key of the limit {name!r} is written as: {wanted}")
 
 
 def _is_paused(subject: str) -> bool:

@@ -59,7 +59,11 @@ def test_a_number_that_is_not_given_stays(sync, capsys):
 
 @pytest.mark.parametrize(
     ("selection", "expected"),
-    [("--tenant 1", [9]), ("--tenant 1 --key 7 eu", [8, 9]), ("--tenant 0", [7, 8, 9])],
+    [
+        ("--tenant 1", [9]),
+        ("--tenant 1 --key region=eu --key account=7", [8, 9]),
+        ("--tenant 0", [7, 8, 9]),
+    ],
 )
 def test_an_override_applies_only_to_its_tenant_or_key(sync, started, selection, expected):
     for tenant, account in ((1, 7), (1, 8), (2, 9)):
@@ -93,9 +97,11 @@ def test_resume_ends_the_wait_of_an_exhausted_limit(declare):
         ("cmr --concurrency 1 --key 7", "'crm'"),
         ("crm --concurrency -1", "-1"),
         ("crm --concurrency many", "many"),
-        ("crm --concurrency 1 --tenant 1 --key 7", "account, region"),
-        ("crm --concurrency 1 --tenant 1 --key seven eu", "seven"),
-        ("crm --concurrency 1 --key 7 eu", "tenant"),
+        ("crm --resume --tenant 1 --key account=7", "region="),
+        ("crm --resume --tenant 1 --key account=7 --key region", "region="),
+        ("crm --resume --tenant 1 --key account=7 --key account=8 --key region=eu", "region="),
+        ("crm --resume --tenant 1 --key account=seven --key region=eu", "seven"),
+        ("crm --resume --key account=7 --key region=eu", "tenant"),
     ],
 )
 def test_a_mistake_changes_nothing(sync, arguments, message):
