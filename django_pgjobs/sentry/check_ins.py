@@ -6,7 +6,7 @@ import re
 from datetime import timedelta
 from hashlib import sha256
 from math import ceil
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from django.conf import settings as project
 from sentry_sdk.crons import capture_checkin
@@ -17,6 +17,9 @@ from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..definitions.retries import Backoff
 from ..definitions.schedules.declaration import ScheduleOptions
+from ..definitions.schedules.expressions import split_cron_fields
+from ..definitions.schedules.fields import DAY, FIELDS, WEEKDAY
+from ..definitions.schedules.timetables import CronTimetable, read_timetable
 
 _LONGEST_SLUG: Final = 50
 _MINUTE: Final = timedelta(minutes=1)
@@ -78,7 +81,7 @@ def build_monitor_config(options: ScheduleOptions) -> Any:
     cron = _SHORTCUTS.get(cron, cron)
     schedule: dict[str, object]
     if _PLAIN_CRON.fullmatch(cron):
-        schedule = {"type": "crontab", "value": cron}
+        schedule = {"type": "crontab", "value": _spell_out(cron)}
     elif isinstance(options.every, timedelta) and not options.every % _MINUTE:
         schedule = {"type": "interval", "value": options.every // _MINUTE, "unit": "minute"}
     else:
@@ -88,6 +91,21 @@ def build_monitor_config(options: ScheduleOptions) -> Any:
         "timezone": str(options.timezone or project.TIME_ZONE),
         "checkin_margin": ceil((options.jitter + _MARGIN) / _MINUTE),
     }
+
+
+def _spell_out(cron: str) -> str:
+    """List the values of each field that Sentry's parser might refuse or read differently.
+
+    It refuses a range that wraps around, such as ``sat-sun``, and has its own rules for steps.
+    """
+    timetable = cast(CronTimetable, read_timetable(cron, "UTC"))
+    texts = split_cron_fields(timetable.expression)
+    for position, (field, text) in enumerate(zip(FIELDS, texts, strict=False)):
+        ranges = re.findall(r"(\w+)-(\w+)", text)
+        wraps = any(field.number_of(first) > field.number_of(last) for first, last in ranges)
+        if wraps or ("/" in text and field in {DAY, WEEKDAY}):
+            texts[position] = ",".join(map(str, timetable.list_values(position)))
+    return " ".join(texts)
 
 
 def max_runtime_minutes(job: JobDefinition, attempts: int) -> int:

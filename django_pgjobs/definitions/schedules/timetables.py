@@ -29,6 +29,7 @@ from zoneinfo import ZoneInfo
 from ...exceptions import InvalidSchedule
 from ...parsing import ParseError, parse_time_zone
 from .expressions import invalid, read_expression
+from .fields import FIELDS
 from .intervals import read_interval
 
 #: An arbitrary starting point for checking that an expression is ever due.
@@ -123,6 +124,11 @@ class CronTimetable(Timetable):
 
     is_hourly: bool
     _cron: Any
+
+    def list_values(self, position: int) -> list[int]:
+        """Return the values that a field without L, W or # matches."""
+        values = self._cron.expanded[position]
+        return list(FIELDS[position].cycle if "*" in values else values)
 
     def next(self, after: datetime) -> Slot:
         if self.is_hourly:
