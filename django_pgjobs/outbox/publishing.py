@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 from uuid import UUID
-
-from django.utils import timezone
 
 from ..definitions.arguments.payloads import encode
 from ..definitions.gates.keys import shortened
@@ -99,7 +98,7 @@ def new_event(
         host=host,
         address=destination,
         type=event_type,
-        time=timezone.now(),
+        time=datetime.now(UTC),
         key=_as_text(key),
         data=data,
     )

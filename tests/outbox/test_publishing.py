@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from base64 import b64encode
+from datetime import UTC, datetime
 from uuid import UUID
 
 import pytest
@@ -33,6 +34,22 @@ def configure(settings):
         return get_target("shelf")
 
     return configure
+
+
+@pytest.mark.parametrize("use_tz", [True, False])
+def test_an_events_time_has_an_offset_as_rfc_3339_requires(configure, settings, use_tz):
+    settings.USE_TZ = use_tz
+    settings.TIME_ZONE = "Asia/Tokyo"
+    shelf = configure()
+    before = datetime.now(UTC)
+    publish("orders.placed", {}, to="shelf")
+
+    run_jobs()
+
+    ((event,),) = shelf.calls
+    assert (
+        before <= datetime.fromisoformat(json.loads(event.as_json())["time"]) <= datetime.now(UTC)
+    )
 
 
 @pytest.mark.parametrize("backend", [SHELF, "tests.outbox.targets.AsyncShelf"])
