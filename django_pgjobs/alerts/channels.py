@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from html import escape
@@ -28,6 +29,10 @@ Channel = Callable[[Alert], bool]
 _HTTP_TIMEOUT: Final = 10
 
 _LONGEST_SUBJECT: Final = 200
+
+#: What starts a mention or a link's target in a chat that reads Markdown. A zero-width space after
+#: it keeps a customer's name from becoming either.
+_CHAT_MARKUP: Final = re.compile(r"(?<![^\W_])@(?=\w)|\](?=\()")
 
 
 def configured_channels(settings: PgJobsSettings) -> dict[str, Channel]:
@@ -82,7 +87,7 @@ def _send_email(recipients: Sequence[str], alert: Alert) -> bool:
 
 
 def _post_webhook(alert: Alert) -> bool:
-    title, body = _compose_message(alert)
+    title, body = (_CHAT_MARKUP.sub("\\g<0>\u200b", part) for part in _compose_message(alert))
     # Slack reads <…> as a link or a mention.
     text = escape(f"{title} ({alert.site})\n{body}\n{alert.url}".rstrip(), quote=False)
     request(str(get_settings().alert_webhook_url), json.dumps({"text": text}).encode())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from io import StringIO
 
@@ -165,6 +166,16 @@ def test_names_cannot_break_a_header_or_mention_a_channel(watch, web, mailoutbox
 
     assert "&lt;!channel&gt;\n&amp;" in web.texts[0]
     assert "<!channel> &" in mailoutbox[0].subject
+
+
+def test_a_name_is_no_mention_or_link_in_markdown_but_an_address_stays(watch, web):
+    name = "@channel _@here_ [Log in](https://shop.example) ann@shop.example"
+
+    configured_channels(get_settings())["webhook"](replace(ALERT, text=name, detail=name))
+
+    (text,) = web.texts
+    assert not any(markup in text for markup in ("@channel", "@here", "]("))
+    assert text.replace("\u200b", "").count(name) == text.count("ann@shop.example") == 2
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from shlex import quote
 from typing import Final
 
 from ...administration.access.actors import display_actor_name
@@ -138,9 +139,10 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
         details = [_("Paused by %(actor)s.")]
     if pause.resumes_in is not None:
         details.append(_("They resume automatically in %(left)s."))
-    details.append(_("To resume them now: manage.py pgjobs_resume --job %(job)s"))
+    command = _("To resume them now: manage.py pgjobs_resume --job %(job)s")
+    sentences = [" ".join(details) % values, command % {"job": quote(pause.job_name)}]
     text = _("All jobs named '%(job)s' were paused %(time)s ago.")
-    return Hold(text % values, " ".join(details) % values)
+    return Hold(text % values, " ".join(sentences))
 
 
 def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:

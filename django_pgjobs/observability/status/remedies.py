@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from shlex import quote
 
 from ..tenant_names import replace_hashed_ids
 
@@ -64,6 +65,13 @@ class Remedy:
 def remedy(template: str, /, **values: object) -> Remedy:
     """Return a remedy from a translated text that has placeholders, and `code` in backticks.
 
-    The values are filled in last, so a backtick in a name or a reason means nothing.
+    The values are filled in last, so a backtick in a name or a reason means nothing. In a command,
+    they are quoted for a shell.
     """
-    return Remedy(tuple(part % values for part in template.split("`")))
+    quoted = {
+        name: quote(value) if isinstance(value, str) else value for name, value in values.items()
+    }
+    parts = template.split("`")
+    return Remedy(
+        tuple(part % (quoted if part.startswith("manage.py ") else values) for part in parts)
+    )

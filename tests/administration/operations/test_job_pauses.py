@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from datetime import timedelta
 
 import pytest
@@ -16,6 +17,7 @@ from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.observability.diagnosis import diagnose_row
+from django_pgjobs.observability.status.job_problems import renamed_job_advice
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.acceptance.jobs import in_chunks, quick, quick_pair
@@ -134,6 +136,24 @@ def test_the_claim_reads_the_pause(connection):
     operations.pause_job(noop)
 
     assert claim_jobs(connection).jobs[0].refused_by == "job-pause tests.noop"
+
+
+def test_a_shell_reads_the_name_in_a_suggested_command_as_one_word(declare):
+    name = "Send Ann's report (EU); 100%"
+
+    @declare(name=name)
+    def report(): ...
+
+    operations.pause_job(report)
+    report.enqueue()
+
+    reasons = diagnose_row(ActiveJob.objects.get(), shows_errors=True).reasons
+    (reason,) = [text for text in reasons if "pgjobs_resume" in text]
+    advice = renamed_job_advice(name)
+
+    assert shlex.split(reason.partition("pgjobs_resume")[2]) == ["--job", name]
+    assert shlex.split(advice.parts[3])[2:4] == ["--job", name]
+    assert f'former_names=["{name}"]' in advice
 
 
 @pytest.mark.parametrize("is_claimed", [False, True])
