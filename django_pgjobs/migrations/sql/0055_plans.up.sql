@@ -44,6 +44,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
     hook job_hooks;
     hook_id bigint;
+    older_job jsonb;
     inherited jsonb;
     tags jsonb;
 BEGIN
@@ -51,12 +52,19 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
+    older_job := ended_meta -> 'older_job';
+    IF older_job IS NULL AND ended_version < greatest(
+        hook.version,
+        (SELECT declared.payload_version FROM pgjobs_declarations AS declared WHERE declared.job_name = ended_name)
+    ) THEN
+        older_job := jsonb_build_array(ended_name, ended_version);
+    END IF;
     hook_id := pgjobs_enqueue(
         hook.hook_name,
         (
             SELECT coalesce(jsonb_object_agg(given.key, given.value), '{}')
             FROM jsonb_each(ended_arguments) AS given
-            WHERE hook.arguments IS NULL OR given.key = ANY (hook.arguments)
+            WHERE hook.arguments IS NULL OR older_job IS NOT NULL OR given.key = ANY (hook.arguments)
         ),
         queue => hook.queue_name,
         priority => hook.priority,
@@ -71,6 +79,9 @@ BEGIN
     tags := coalesce(ended_meta -> 'tags', '[]') || coalesce(ended_meta -> 'source_tags', '[]');
     IF tags <> '[]' THEN
         inherited := coalesce(inherited, '{}') || jsonb_build_object('source_tags', tags);
+    END IF;
+    IF older_job IS NOT NULL THEN
+        inherited := coalesce(inherited, '{}') || jsonb_build_object('older_job', older_job);
     END IF;
     IF inherited IS NOT NULL THEN
         UPDATE jobs_active AS job SET meta = inherited WHERE job.id = hook_id;
