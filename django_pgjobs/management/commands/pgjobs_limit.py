@@ -97,7 +97,7 @@ def _read_key(name: str, tenant_id: int | None, texts: list[str]) -> str:
     typed = {argument: value for argument, _sign, value in (text.partition("=") for text in texts)}
     for limit in declarations:
         if set(limit.by) == set(typed) and len(typed) == len(texts) and all(typed.values()):
-            values = tuple(read_key_part(limit, part, typed[argument]) for argument in limit.by)
+            values = tuple(read_key_part(limit, part, typed[part]) for part in limit.by)
             return stored_key(name, key=values if len(values) > 1 else values[0], **chosen)
     wanted = " ".join(f"--key {argument}=VALUE" for argument in declarations[0].by)
     raise CommandError(f"A key of the limit {name!r} is written as: {wanted}")
