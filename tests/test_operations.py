@@ -101,6 +101,10 @@ CHANGES = {
     "enqueue": lambda: (("pay",), {}),
     "pause_job": lambda: (("pay",), {}),
     "resume_job": lambda: ((operations.pause_job("pay") and "pay",), {}),
+    "pause_tenant": lambda: ((7,), {}),
+    "resume_tenant": lambda: ((operations.pause_tenant(7) and 7,), {}),
+    "change_tenant": lambda: ((7,), {"cap": 3}),
+    "offboard_tenant": lambda: ((factories.pending_job(tenant_id=7).tenant_id,), {}),
     "move": lambda: ((pending(),), {"queue": "other"}),
     "move_matching": lambda: (
         (matching(pending, UnfinishedFilter(all=True)),),
@@ -145,6 +149,13 @@ RULES = {
     "enqueue": ("enqueue_job", "enqueue job"),
     "pause_job": ("pause_queue", "pause job"),
     "resume_job": ("pause_queue", "resume job"),
+    "pause_tenant": ("add_tenantconfig", "change_tenantconfig", "pause tenant"),
+    "resume_tenant": ("change_tenantconfig", "resume tenant"),
+    "change_tenant": ("add_tenantconfig", "change_tenantconfig", "change tenant"),
+    "offboard_tenant": (
+        *("add_tenantconfig", "change_tenantconfig", "delete_tenantconfig"),
+        *("cancel_job", "delete_cronschedule", "delete_quota", "offboard tenant"),
+    ),
     "move": ("move_job", "move jobs"),
     "move_matching": ("move_job", "move jobs"),
     "set_target": ("change_queueconfig", "set target"),
@@ -187,11 +198,7 @@ def new_entries(name, **user):
 
 
 def test_every_function_is_exported_and_covered():
-    functions = {
-        name
-        for name, value in vars(operations).items()
-        if inspect.isfunction(value) and value.__module__ == operations.__name__ and name[0] != "_"
-    }
+    functions = {name for name, value in vars(operations).items() if inspect.isfunction(value)}
 
     assert functions == {*CHANGES, "count_matching", "inspect_job", "preview_bulk_action"}
     assert functions <= set(operations.__all__)

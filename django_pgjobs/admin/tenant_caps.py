@@ -1,7 +1,8 @@
-"""The confirmations that cap a tenant's concurrency and remove its cap."""
+"""The confirmations that pause, resume and cap a tenant, on all shards."""
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from typing import Any, Final, NamedTuple
 
 from django import forms
@@ -12,26 +13,30 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
 from ..administration.access.actors import has_permission
 from ..administration.access.tenants import may_access_tenant
-from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, set_cap
+from ..administration.operations import tenant_caps
+from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, LARGEST_CAP
 from ..exceptions import OperationError
 from ..models import TenantConfig
 from ..observability.tenant_keys import read_tenant_labels
 from ..observability.tenant_names import find_tenant_id, format_tenant
+from ..shards import on_shard
 from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
-from .common.links import overview_url, parse_url_id
-from .confirmations.base import Confirmation
+from .common.links import parse_url_id
+from .common.tabs import tenant_url
+from .confirmations.base import Confirmation, Prompt
+from .job_names.actions import PauseJobForm
 from .tenants import is_being_moved
 
 
 class Tenant(NamedTuple):
-    """The tenant of a confirmation, with its cap and the one that its link proposes."""
+    """The tenant of a confirmation, with its settings and the cap that its link proposes."""
 
     id: int
     label: str
-    cap: int | None
+    config: TenantConfig
     proposed: int | None
 
 
@@ -42,16 +47,19 @@ class CapForm(forms.Form):
         label=gettext_lazy("Max concurrent jobs"),
         help_text=gettext_lazy("0 pauses these jobs."),
         min_value=0,
-        max_value=2**31 - 1,
+        max_value=LARGEST_CAP,
     )
     reason = reason_field(required=False)
 
 
-class _CapConfirmation(Confirmation[Tenant]):
-    """Changes the cap of the tenant in ``?tenant=``.
+class TenantConfirmation(Confirmation[Tenant]):
+    """Confirms an action on the tenant in ``?tenant=``."""
 
-    Like the tenant's settings form, it applies only to the page's shard.
-    """
+    def may_change(
+        self, page: ExtraPagesAdmin, request: HttpRequest, config: TenantConfig | None
+    ) -> bool:
+        """Return whether the user may take the action on the tenant with these settings."""
+        return _may_edit_cap(page, request, config)
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         tenant_id = find_tenant_id(request.GET.get("tenant", ""))
@@ -61,28 +69,46 @@ class _CapConfirmation(Confirmation[Tenant]):
         if config is None and TenantConfig.objects.filter(pk=tenant_id).exists():
             # A subclass's get_queryset() hides the row.
             raise Http404("There is no such tenant.")
-        if not _may_edit_cap(page, request, config):
+        if not self.may_change(page, request, config):
             raise PermissionDenied
         names = read_tenant_labels([tenant_id], shows_payloads=may_see_payloads(request))
         tenant = Tenant(
             tenant_id,
             format_tenant(tenant_id, names),
-            None if config is None else config.max_concurrent_jobs,
+            config or TenantConfig(tenant_id),
             parse_url_id(request.GET.get("max_concurrent_jobs", "")),
         )
         return self.confirm(page, request, tenant)
 
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant
+    ) -> dict[str, Any]:
+        with on_shard(None):
+            prompt = self.prompt(request, subject)
+        return prompt._asdict() | {
+            "title": prompt.title % {"tenant": subject.label},
+            "back": tenant_url(request, subject.id),
+        }
+
     def perform(
         self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
     ) -> HttpResponse | None:
-        cap = form.cleaned_data.get("max_concurrent_jobs")
         try:
-            set_cap(request.user, subject.id, cap, form.cleaned_data["reason"])
+            with on_shard(None):
+                is_done, text = self.run(request, subject, form.cleaned_data)
         except OperationError as error:
             form.add_error(None, str(error))
             return None
-        page.message_user(request, describe_cap(subject.label, cap), messages.SUCCESS)
-        return HttpResponseRedirect(overview_url(request))
+        page.message_user(request, text, messages.SUCCESS if is_done else messages.WARNING)
+        return HttpResponseRedirect(tenant_url(request, subject.id))
+
+    @abstractmethod
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        """Return the page's texts. The title has the placeholder ``tenant``."""
+
+    @abstractmethod
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        """Run the operation. Return whether it did what was asked, and a message."""
 
 
 def _may_edit_cap(
@@ -92,49 +118,70 @@ def _may_edit_cap(
     if config is None:
         may_save = has_permission(request.user, ADD_TENANT) and page.has_add_permission(request)
     else:
-        # set_cap() refuses a tenant that is being moved, and says why.
+        # The operation refuses a tenant that is being moved, and says why.
         may_save = page.has_change_permission(request, None if is_being_moved(config) else config)
     form_fields = set(flatten_fieldsets(page.get_fieldsets(request, config)))
     editable = form_fields.difference(page.get_readonly_fields(request, config))
     return may_save and "max_concurrent_jobs" in editable
 
 
-class _Cap(_CapConfirmation):
+class _Pause(TenantConfirmation):
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        effect = _("Its running jobs continue, and the others wait, in every queue.")
+        return Prompt(_("Pause tenant %(tenant)s?"), [effect], _("Pause tenant"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        if tenant_caps.pause_tenant(request.user, tenant.id, **data):
+            return True, describe_cap(tenant.label, 0)
+        return False, _("Tenant %(tenant)s is already paused.") % {"tenant": tenant.label}
+
+
+class _Resume(TenantConfirmation):
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        cap = describe_cap(tenant.label, tenant.config.cap)
+        return Prompt(_("Resume tenant %(tenant)s?"), [cap], _("Resume"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        if tenant_caps.resume_tenant(request.user, tenant.id, **data):
+            return True, _("Tenant %(tenant)s was resumed.") % {"tenant": tenant.label}
+        return False, _("Tenant %(tenant)s is not paused.") % {"tenant": tenant.label}
+
+
+class _Cap(TenantConfirmation):
     def make_form(self, subject: Tenant, data: QueryDict | None) -> forms.Form:
         return CapForm(data, initial={"max_concurrent_jobs": subject.proposed})
 
-    def describe(
-        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant
-    ) -> dict[str, Any]:
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
         effect = _(
             "The cap applies to all of the tenant's jobs, in every queue. Running jobs continue, "
             "and the others wait for their turn."
         )
-        return {
-            "title": _("Cap tenant %(tenant)s?") % {"tenant": subject.label},
-            "paragraphs": [describe_cap(subject.label, subject.cap), effect],
-            "button": _("Cap tenant"),
-            "back": overview_url(request),
-        }
+        paragraphs = [describe_cap(tenant.label, tenant.config.max_concurrent_jobs), effect]
+        return Prompt(_("Cap tenant %(tenant)s?"), paragraphs, _("Cap tenant"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        cap = data.get("max_concurrent_jobs")
+        tenant_caps.change_tenant(request.user, tenant.id, cap=cap, reason=data["reason"])
+        text = describe_cap(tenant.label, cap)
+        if cap != 0 and tenant.config.is_paused:
+            return False, f"{text} {_('It stays paused until it is resumed.')}"
+        return True, text
 
 
-class _Uncap(_CapConfirmation):
-    def describe(
-        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant
-    ) -> dict[str, Any]:
-        is_paused = subject.cap == 0
-        title = _("Resume tenant %(tenant)s?") if is_paused else _("Remove the cap of %(tenant)s?")
+class _Uncap(_Cap):
+    def make_form(self, subject: Tenant, data: QueryDict | None) -> forms.Form:
+        return self.form(data)
+
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
         effect = _("Without a cap, its jobs start as fast as the workers can take them.")
-        return {
-            "title": title % {"tenant": subject.label},
-            "paragraphs": [describe_cap(subject.label, subject.cap), effect],
-            "button": _("Resume") if is_paused else _("Remove cap"),
-            "back": overview_url(request),
-        }
+        paragraphs = [describe_cap(tenant.label, tenant.config.max_concurrent_jobs), effect]
+        return Prompt(_("Remove the cap of %(tenant)s?"), paragraphs, _("Remove cap"))
 
 
-CAP: Final[_Cap] = _Cap(permission=CHANGE_TENANT)
-UNCAP: Final[_Uncap] = _Uncap(permission=CHANGE_TENANT)
+PAUSE: Final = _Pause(permission=CHANGE_TENANT, label=gettext_lazy("Pause…"), form=PauseJobForm)
+RESUME: Final = _Resume(permission=CHANGE_TENANT, label=gettext_lazy("Resume…"))
+CAP: Final = _Cap(permission=CHANGE_TENANT, label=gettext_lazy("Change cap…"))
+UNCAP: Final = _Uncap(permission=CHANGE_TENANT)
 
 
 def describe_cap(tenant: str, cap: int | None) -> str:

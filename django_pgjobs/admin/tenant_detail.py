@@ -15,6 +15,7 @@ from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 
+from ..administration.access.actors import has_permission
 from ..administration.access.tenants import may_access_tenant, tenant_scope
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
@@ -23,7 +24,7 @@ from ..observability.tenant_names import find_tenant_id, format_tenant
 from ..states import EVENT_JOBS, JobStatus
 from ..translation import gettext as _
 from .common.base import ExtraPagesAdmin, may_see_payloads
-from .common.links import admin_url
+from .common.links import admin_url, optional_url
 from .common.pagers import Pager
 from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_tenant_limits
@@ -35,7 +36,9 @@ from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
 from .jobs.tables import visible_jobs, visible_rows
 from .schedules.list_page import read_schedules
+from .tenant_caps import CAP, PAUSE, RESUME, TenantConfirmation
 from .tenant_pages import settings_url
+from .tenant_removal import OFFBOARD
 
 #: Rows per section.
 _SHOWN: Final = 10
@@ -82,6 +85,12 @@ def show_tenant(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
 def tenant_title(request: HttpRequest, tenant: int) -> str:
     """Return the title of a page about one tenant."""
     return _title(tenant, read_tenant_labels([tenant], shows_payloads=may_see_payloads(request)))
+
+
+def tenant_label(request: HttpRequest, tenant: int) -> str:
+    """Return how a sentence names one tenant."""
+    names = read_tenant_labels([tenant], shows_payloads=may_see_payloads(request))
+    return format_tenant(tenant, names)
 
 
 def _title(tenant: int, names: dict[int, str]) -> str:
@@ -166,12 +175,36 @@ def _read_limits(page: ExtraPagesAdmin, request: HttpRequest, tenant: int) -> di
         page.has_change_permission(request, row) if row else page.has_add_permission(request)
     )
     edit_url = settings_url(request, tenant, has_settings=row is not None) if may_edit else ""
-    quotas = visible_rows(page.admin_site, request, Quota)
+    quotas = visible_rows(page.admin_site, request, Quota) if get_settings().quotas else None
     sees_limits = visible_rows(page.admin_site, request, Limit) is not None
+    may_add_quota = quotas is not None and has_permission(request.user, "django_pgjobs.add_quota")
     return {
         "config": row or TenantConfig(quota_weight=get_settings().default_quota_weight),
+        "buttons": _find_buttons(page, request, tenant, row),
+        "quota_url": may_add_quota and optional_url(request, "quota", "add", tenant_id=tenant),
         "settings_url": edit_url,
         "quotas": () if quotas is None else quotas.filter(tenant_id=tenant),
         "limits": with_timeout(lambda: read_tenant_limits(request, tenant)) if sees_limits else (),
+        "enforces_quotas": get_settings().quotas,
         "counted": COUNT_AT_MOST,
     }
+
+
+def _find_buttons(
+    page: ExtraPagesAdmin, request: HttpRequest, tenant: int, row: TenantConfig | None
+) -> list[tuple[object, str]]:
+    """Return the label and URL of each action that the user may take."""
+    actions: dict[str, TenantConfirmation] = {}
+    if row and row.is_paused:
+        actions["resume"] = RESUME
+    if not (row and row.is_paused) or row.paused_until:
+        actions["pause"] = PAUSE
+    actions["cap"] = CAP
+    if tenant:
+        actions["offboard"] = OFFBOARD
+    return [
+        (action.label, url)
+        for name, action in actions.items()
+        if action.is_allowed(request) and action.may_change(page, request, row)
+        if (url := optional_url(request, "tenantconfig", name, tenant=tenant))
+    ]

@@ -94,7 +94,9 @@ def _explain_wait(row: TenantRow) -> str:
     reasons = [] if row.waiting_since == row.oldest_at else [_("blocked")]
     if row.is_paused:
         reasons.append(_("queue %(queue)s is paused") % {"queue": row.queue_name})
-    if row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
+    if row.max_concurrent_jobs == 0:
+        reasons.append(_("tenant is paused"))
+    elif row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
         reasons.append(_("concurrency cap reached"))
     return "; ".join(reasons)
 

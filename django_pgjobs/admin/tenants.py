@@ -1,17 +1,20 @@
-"""The tenant admin: caps and weights."""
+"""The tenant admin: pauses, caps and weights."""
 
 from __future__ import annotations
 
 from typing import Any, ClassVar
 
 from django import forms
-from django.contrib import admin
+from django.contrib import admin, messages
+from django.db import transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
+from ..administration.access.tenants import may_access_tenant
 from ..conf import get_connection, get_settings
 from ..models import TenantConfig
 from ..observability.tenant_names import find_tenant_id
 from ..store.shards.ids import list_held_tenants
+from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .common.base import ConfigAdmin, reason_field
 from .common.fields import IntegerField, count_field
@@ -24,7 +27,7 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
 
     max_concurrent_jobs = count_field(
         label=gettext_lazy("Max concurrent jobs"),
-        help_text=gettext_lazy("Leave empty for no cap."),
+        help_text=gettext_lazy("Leave empty for no cap. 0 pauses the tenant."),
     )
     max_enqueue_per_minute = count_field(
         label=gettext_lazy("Max enqueues per minute"),
@@ -50,6 +53,13 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
         model = TenantConfig
         fields: ClassVar[Any] = "__all__"
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        if self.instance.is_paused and "max_concurrent_jobs" in self.fields:
+            self.initial["max_concurrent_jobs"] = self.instance.cap
+            help_text = _("The tenant is paused. This cap applies once it is resumed.")
+            self.fields["max_concurrent_jobs"].help_text = help_text
+
 
 @admin.register(TenantConfig)
 class TenantConfigAdmin(ConfigAdmin, ListPage):
@@ -59,6 +69,9 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     list_template = "pgjobs/tenants.html"
     pages: ClassVar[Any] = {
         "tenant": lambda: views.tenant_detail.show_tenant,
+        "pause": lambda: views.tenant_caps.PAUSE.view,
+        "resume": lambda: views.tenant_caps.RESUME.view,
+        "offboard": lambda: views.tenant_detail.OFFBOARD.view,
         "cap": lambda: views.tenant_caps.CAP.view,
         "uncap": lambda: views.tenant_caps.UNCAP.view,
     }
@@ -78,9 +91,37 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> HttpResponse:
         """Show the tenant's name or key as the title."""
-        if row := context.get("original"):
-            context["subtitle"] = views.tenant_detail.tenant_title(request, row.pk)
+        row = context.get("original")
+        tenant = row.pk if row else find_tenant_id(request.GET.get("tenant_id", ""))
+        if tenant is not None and may_access_tenant(request.user, tenant):
+            context["subtitle"] = views.tenant_detail.tenant_title(request, tenant)
         return super().render_change_form(request, context, *args, **kwargs)
+
+    def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
+        """Start with the weight that the tenant has without settings."""
+        weight = {"quota_weight": get_settings().default_quota_weight}
+        return weight | super().get_changeform_initial_data(request)
+
+    def written_fields(self, form: forms.ModelForm[Any]) -> list[str]:
+        """Store a paused tenant's new cap for after the pause, so that the pause stays."""
+        row = form.instance
+        values = {name: getattr(row, name) for name in super().written_fields(form)}
+        stored = TenantConfig.objects.select_for_update().get(pk=row.pk)
+        columns = stored.columns_for(values)
+        for name, value in columns.items():
+            setattr(row, name, value)
+        return list(columns)
+
+    def save_model(
+        self, request: HttpRequest, obj: Any, form: forms.ModelForm[Any], change: bool
+    ) -> None:
+        """Say so if the tenant is paused, which its form doesn't change."""
+        with transaction.atomic(using=get_settings().database):
+            super().save_model(request, obj, form, change)
+        obj.refresh_from_db()
+        if obj.is_paused:
+            title = views.tenant_detail.tenant_label(request, obj.pk)
+            self.message_user(request, views.tenant_caps.describe_cap(title, 0), messages.WARNING)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         return super().has_change_permission(request, obj) and not is_being_moved(obj)

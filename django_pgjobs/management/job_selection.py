@@ -30,7 +30,7 @@ from ..administration.filters import (
     refuse_none,
 )
 from ..administration.operations import count_matching
-from ..administration.operations.forecasts import Batches
+from ..administration.operations.forecasts import Batches, Skips
 from ..administration.operations.reasons import check_reason
 from ..administration.operations.selection import BATCH, find_batches, throttled
 from ..exceptions import OperationError
@@ -215,8 +215,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         )
 
     def _report_dry_run(self, batches: Batches, total: int, options: dict[str, Any]) -> None:
-        forecast = KINDS[self.verb].forecast(batches, **self.action_options(options))
-        skips, notes = map(list, forecast)
+        skips, notes = map(list, self.forecast(batches, options))
         lines = [
             f"would {self.verb}: {max(0, total - len(skips))}",
             *list_reasons("would refuse", skips),
@@ -256,6 +255,10 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         listed = ", ".join(map(str, entries))
         text = f"maintenance will {self.verb}: {total} (audit log entry {listed})"
         self.write({"matching": total, "entry": entries[0], "entries": entries}, [text], options)
+
+    def forecast(self, batches: Batches, options: dict[str, Any]) -> tuple[Skips, Skips]:
+        """Return the jobs that the action would leave unchanged, and notes on the others."""
+        return KINDS[self.verb].forecast(batches, **self.action_options(options))
 
     def summarize_skips(self, skips: list[tuple[JobId, str]]) -> dict[str, Any]:
         """Return the JSON keys for the jobs that a dry run would leave unchanged."""

@@ -1,4 +1,4 @@
-"""Base class for the commands that take queue names or job names: pause and resume."""
+"""Base class for the commands that take queues, job names or tenants: pause and resume."""
 
 from __future__ import annotations
 
@@ -9,15 +9,19 @@ from typing import Any, ClassVar
 from django.core.management.base import CommandError
 
 from ..administration.operations.reasons import check_reason
+from ..administration.operations.tenant_caps import is_on_shard
 from ..observability.database.schema import require_schema
-from .arguments import add_job_option, add_reason_option
+from ..observability.tenant_keys import read_tenant_labels
+from ..observability.tenant_names import format_tenant
+from .arguments import Tenants, add_job_option, add_reason_option, tenant
+from .job_selection import check_tenant_keyword
 from .names import explain_queue, find_unknown_queues, resolve_jobs
 from .options import Many
 from .shard_command import ShardCommand
 
 
 class QueueCommand(ShardCommand):
-    """Applies an action to each of the named queues and jobs.
+    """Applies an action to each of the named queues, jobs and tenants.
 
     Attributes:
         participle: the word for a changed queue in the output, such as "paused".
@@ -30,11 +34,22 @@ class QueueCommand(ShardCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("queue", action=Many, nargs="*", help="Queue names.")
         add_job_option(parser, "The jobs with these names, in any queue.")
+        parser.add_argument(
+            "--tenant", action=Tenants, type=tenant, help="Tenant ids, UUIDs, names or keys."
+        )
         add_reason_option(parser)
 
+    def execute(self, *args: Any, **options: Any) -> Any:
+        check_tenant_keyword(options)
+        return super().execute(*args, **options)
+
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        if not (options["queue"] or options["job"]):
-            raise CommandError("Specify a queue name or --job.")
+        has_names = options["queue"] or options["job"]
+        if not (has_names or options["tenant"]):
+            raise CommandError("Specify a queue name, --job or --tenant.")
+        if has_names and options["tenant"]:
+            # In other commands --tenant narrows the selection, which it can't do here.
+            raise CommandError("--tenant applies to all of a tenant's jobs, so give it alone.")
         check_reason(options["reason"])
         # Not an error: a queue can be paused before its first job.
         for name, known_queues in find_unknown_queues(options["queue"]).items():
@@ -45,6 +60,11 @@ class QueueCommand(ShardCommand):
         require_schema()
         outcomes = [(name, self.apply(name, options)) for name in options["queue"]]
         outcomes += [(name, self.apply_to_job(name, options)) for name in options["job"]]
+        labels = read_tenant_labels(options["tenant"], shows_payloads=True)
+        outcomes += [
+            (f"tenant {format_tenant(pk, labels)}", self.apply_to_tenant(pk, options))
+            for pk in filter(is_on_shard, options["tenant"])
+        ]
         data = {
             self.participle: [name for name, is_changed in outcomes if is_changed],
             "unchanged": [name for name, is_changed in outcomes if not is_changed],
@@ -65,4 +85,8 @@ class QueueCommand(ShardCommand):
 
     def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
         """Change the jobs with one name. Return False if they needed no change."""
+        raise NotImplementedError
+
+    def apply_to_tenant(self, tenant_id: int, options: dict[str, Any]) -> bool:
+        """Change one tenant. Return False if it needed no change."""
         raise NotImplementedError

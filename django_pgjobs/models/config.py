@@ -91,6 +91,16 @@ class TenantConfig(models.Model):
         """The cap that applies while the tenant isn't paused."""
         return self.cap_after_pause if self.is_paused else self.max_concurrent_jobs
 
+    def columns_for(self, values: dict[str, int | None]) -> dict[str, int | None]:
+        """Return the columns that store new settings, so that a new cap doesn't lift a pause."""
+        columns = dict(values)
+        if columns.get("max_concurrent_jobs") == 0:
+            # A cap of 0 is a pause without an end.
+            columns["paused_until"] = None
+        elif self.is_paused and "max_concurrent_jobs" in columns:
+            columns["cap_after_pause"] = columns.pop("max_concurrent_jobs")
+        return columns
+
 
 class Quota(MaintainedModel):
     """A cap on the enqueue rate or the number of waiting jobs. Enqueues above it are rejected.

@@ -1,4 +1,4 @@
-"""Statements for pauses by job name."""
+"""Statements for the pauses of job names and tenants."""
 
 from __future__ import annotations
 
@@ -34,3 +34,8 @@ def end_job_pauses(connection: Executor) -> list[str]:
 def release_resumed_jobs(connection: Executor, *, limit: int) -> list[str]:
     """Unblock the jobs whose pause has ended; return their queues."""
     return fetch_values(connection, "job_names/release_resumed_jobs", {"limit": limit})
+
+
+def end_tenant_pauses(connection: Executor) -> list[str]:
+    """Resume the tenants whose pause has expired; return their ids as text."""
+    return fetch_values(connection, "maintain/end_tenant_pauses", {})

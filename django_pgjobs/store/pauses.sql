@@ -59,3 +59,30 @@ SET @unblock()
 WHERE jobs_active.ctid = ANY (ARRAY(SELECT picked.ctid FROM picked))
     AND jobs_active.locked_at IS NULL
 RETURNING jobs_active.queue_name
+
+
+-- maintain/end_tenant_pauses: resume the tenants whose pause has expired, with the cap that they had.
+--
+-- A tenant that is being moved to another shard stays paused until the move has ended.
+--
+-- Returns `tenant_id` of each, as text.
+-- Locks   tenant_config rows, SKIP LOCKED, until commit.
+WITH due AS MATERIALIZED (
+    SELECT config.tenant_id
+    FROM tenant_config AS config
+    WHERE @is_over(config)
+        AND NOT EXISTS (SELECT FROM tenant_holds WHERE tenant_holds.tenant_id = config.tenant_id)
+    FOR NO KEY UPDATE SKIP LOCKED
+),
+resumed AS (
+    UPDATE tenant_config
+    SET max_concurrent_jobs = tenant_config.cap_after_pause
+    FROM due
+    WHERE tenant_config.tenant_id = due.tenant_id
+),
+recorded AS (
+    INSERT INTO admin_audit_log (actor, act, subject, tenants, reason)
+    SELECT 'maintenance', 'resume tenant', due.tenant_id::text, ARRAY[due.tenant_id], 'Its pause has ended.' FROM due
+)
+SELECT due.tenant_id::text AS tenant_id
+FROM due

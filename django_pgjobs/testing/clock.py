@@ -36,6 +36,7 @@ from ..models import (
     Limit,
     QueueConfig,
     Quota,
+    TenantConfig,
 )
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation, Ticket
 from ..models.job_names import JobPause
@@ -60,6 +61,7 @@ _AGING_MODELS: Final = (
     Breaker,
     QueueConfig,
     JobPause,
+    TenantConfig,
     OutcomeCount,
     EnqueueCount,
     JobKey,

@@ -67,7 +67,7 @@ def test_a_cap_that_the_form_cannot_change_stays(subclass, operator, attributes)
     subclass(models.TenantConfig, **attributes)
     factories.TenantConfigFactory(tenant_id=7, max_concurrent_jobs=0)
 
-    for page in ("cap", "uncap"):
+    for page in ("cap", "uncap", "resume", "offboard"):
         post_cap(operator, 7, page)
         assert caps() == {7: 0}
 
@@ -87,7 +87,7 @@ def test_the_tenants_that_a_subclass_allows_can_be_capped(subclass, operator):
         get_queryset=without_tenant_7,
         fieldsets=[(None, {"fields": [("tenant_id", "max_concurrent_jobs")]})],
     )
-    factories.TenantConfigFactory(tenant_id=8, max_concurrent_jobs=0)
+    factories.TenantConfigFactory(tenant_id=8, max_concurrent_jobs=1)
 
     for tenant in (8, 9):
         post_cap(operator, tenant)
@@ -98,7 +98,7 @@ def test_the_tenants_that_a_subclass_allows_can_be_capped(subclass, operator):
 @pytest.mark.parametrize(
     ("model", "page"),
     [
-        (models.TenantConfig, "uncap"),
+        (models.TenantConfig, "resume"),
         (models.Limit, "resume"),
         (models.CompletedJob, "purge"),
     ],

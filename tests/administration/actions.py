@@ -20,10 +20,12 @@ from django_pgjobs.administration.operations import (
     mutes,
     priorities,
     queues,
+    reassignments,
     rescheduling,
     schedules,
     steps,
     tenant_caps,
+    tenant_offboarding,
     workers,
 )
 from django_pgjobs.models.steps import JobStep
@@ -128,7 +130,18 @@ ACTS = {
         and breakers.probe_breaker(who, "erp")
     ),
     "override_key": lambda who: limit_keys.override_key(who, "bank", "7", "", concurrency=1),
-    "set_cap": lambda who: tenant_caps.set_cap(who, 7, 1, ""),
+    "change_tenant": lambda who: tenant_caps.change_tenant(who, 7, cap=1),
+    "pause_tenant": lambda who: tenant_caps.pause_tenant(who, 8),
+    "resume_tenant": lambda who: (
+        tenant_caps.pause_tenant(None, 9) and tenant_caps.resume_tenant(who, 9)
+    ),
+    "offboard_tenant": lambda who: tenant_offboarding.offboard_tenant(
+        who, factories.pending_job(tenant_id=10).tenant_id
+    ),
+    "reassign": lambda who: reassignments.reassign(who, [factories.pending_job().pk], 11),
+    "reassign_matching": lambda who: (
+        factories.pending_job() and reassignments.reassign_matching(who, ANY, 12)
+    ),
     "override_limit": lambda who: limits.override_limit(
         who, factories.LimitFactory().pk, "", concurrency=1
     ),

@@ -71,6 +71,8 @@ CALLS = {
         lambda blank: erase(tag=NOBODY, text=blank),
         lambda blank: erase(tag=blank, text=NOBODY),
     ],
+    "offboard_tenant": [ops.offboard_tenant],
+    "pgjobs_tenant": [lambda blank: run("pgjobs_tenant", str(blank), offboard=True)],
     "pgjobs_cancel": job_command("pgjobs_cancel"),
     "pgjobs_purge": job_command("pgjobs_purge"),
     "pgjobs_move": job_command("pgjobs_move", to_queue="other"),
@@ -91,7 +93,11 @@ HARMLESS = {
     "preview_bulk_action",
     "pgjobs_adopt_copy",
     "pgjobs_enqueue",
+    "pgjobs_breaker",
+    "pgjobs_limit",
     "pgjobs_list",
+    "pgjobs_pause",
+    "pgjobs_resume",
     "pgjobs_sweep",
 }
 

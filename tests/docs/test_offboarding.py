@@ -1,4 +1,4 @@
-"""The scheduling guide's recipe for deleting a tenant."""
+"""The tenants guide's recipe for deleting a tenant."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.django_db
 @pytest.fixture
 def offboard(monkeypatch):
     monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
-    blocks = blocks_of(DOCS / "guide/scheduling.md")
+    blocks = blocks_of(DOCS / "guide/tenants.md")
     (recipe,) = [block.code for block in blocks if "def offboard" in block.code]
     names = {"__name__": __name__, "Merchant": Group}
     exec(recipe, names)  # noqa: S102
@@ -75,7 +75,7 @@ def test_a_deleted_instance_fails_and_changes_nothing(offboard):
     merchant.delete()
 
     offboard(merchant)
-    with pytest.raises(ValueError, match="no pk"):
+    with pytest.raises(OperationError, match="None"):
         run_jobs()
 
     assert [job.status for job in jobs] == ["scheduled", "scheduled"]

@@ -10,7 +10,7 @@ from django.core.checks import run_checks
 from django.core.mail import EmailMessage
 from django.db import ProgrammingError
 
-from django_pgjobs import Limit, Snooze, get_job, tenant_number
+from django_pgjobs import Limit, get_job, tenant_number
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.mail import EmailBackend, email_options
@@ -93,7 +93,7 @@ def test_an_override_names_the_role_that_it_needs(cursor):
 @pytest.fixture
 def delete_merchant(monkeypatch):
     monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
-    blocks = blocks_of(DOCS / "guide/scheduling.md")
+    blocks = blocks_of(DOCS / "guide/tenants.md")
     (recipe,) = [block.code for block in blocks if "def offboard" in block.code]
     names = {"__name__": __name__, "Merchant": Group}
     exec(recipe, names)  # noqa: S102
@@ -115,11 +115,9 @@ def test_a_worker_with_the_admin_role_can_subscribe_and_offboard(cursor, delete_
     put_schedule(noop, name="digest", tenant=merchant, cron="@daily")
     change_limit(CRM, tenant=merchant, per_period=600)
     waiting = noop.using(tenant=merchant, delay="1d").enqueue()
-    with pytest.raises(Snooze):
-        delete_merchant(merchant.pk)
     delete_merchant(merchant.pk)
 
     assert waiting.status == "cancelled"
-    assert LimitOverride.objects.get().per_period == 600
+    assert not LimitOverride.objects.exists()
     assert not CronSchedule.objects.filter(tenant_id=merchant.pk).exists()
     assert not Group.objects.exists()

@@ -86,6 +86,18 @@ ACTIONS = {
         form(f"activejob/pause-job/?job={where.name}"),
         f"pause --job {where.name}",
     ),
+    "pause tenant": Action(
+        call(ops.pause_tenant, ABROAD),
+        form(f"tenantconfig/pause/?tenant={ABROAD}"),
+        f"pause --tenant {ABROAD}",
+        ("eu",),
+    ),
+    "cap tenant": Action(
+        call(ops.change_tenant, ABROAD, cap=2),
+        form(f"tenantconfig/cap/?tenant={ABROAD}", max_concurrent_jobs=2),
+        f"tenant {ABROAD} --cap 2",
+        ("eu",),
+    ),
     "target": Action(
         call(ops.set_target, "email", 60), ("queueconfig/email/change/?", {"target": "60"})
     ),
@@ -154,7 +166,7 @@ def test_a_command_reaches_the_same_shards(name):
 @pytest.mark.parametrize("name", ACTIONS)
 def test_the_admin_reaches_the_same_shards_with_the_same_permission(client, name):
     action, user = ACTIONS[name], User.objects.create_user("anna", is_staff=True)
-    user.user_permissions.set(Permission.objects.filter(codename__startswith="view_"))
+    user.user_permissions.set(Permission.objects.filter(codename__regex="^view_|add_tenant"))
     client.force_login(user)
     with pytest.raises(PermissionRequired) as refusal:
         action.call(user=user)

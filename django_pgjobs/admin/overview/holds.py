@@ -256,7 +256,8 @@ def _limit_notice(
 
 
 def _tenant_notice(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldNotice:
-    url = optional_url(request, "tenantconfig", "uncap", tenant=hold.subject)
+    page = "resume" if hold.is_pause else "uncap"
+    url = optional_url(request, "tenantconfig", page, tenant=hold.subject)
     return HoldNotice(
         text=describe_cap(tenant, hold.concurrency),
         **_attribution(request, hold),

@@ -187,7 +187,7 @@ def _count_in_batches(actor: Actor, wanted: JobFilter) -> Preview:
     return Preview(
         count=count,
         is_complete=is_complete,
-        tenants=len(tenants),
+        tenants=len(tenants - {0}),
         exceptions=running,
         samples=samples,
     )

@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Any
 
 from django.db import connections, transaction
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 
 from ...conf import get_connection
 from ...definitions.gates.keys import encoded_argument, shared_key, split_key
@@ -152,7 +152,12 @@ def copy_overrides(tenant_id: int, *, source: str, target: str) -> None:
     """Copy a tenant's overrides to another shard, which lacks them if it was added later."""
     if not may_override_keys(connections[source]):
         return
+    for override in overrides_of_tenant(tenant_id, source):
+        override.save(using=target)
+
+
+def overrides_of_tenant(tenant_id: int, alias: str) -> QuerySet[LimitOverride]:
+    """Return a tenant's overrides of all limits on a shard."""
     key = shared_key({}, (), tenant_id=tenant_id)
     # After the limit's name and a slash, the gate has the tenant, alone or followed by arguments.
-    for override in LimitOverride.objects.using(source).filter(gate__regex=f"^[^/]*/{key}(,|$)"):
-        override.save(using=target)
+    return LimitOverride.objects.using(alias).filter(gate__regex=f"^[^/]*/{key}(,|$)")

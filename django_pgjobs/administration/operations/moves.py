@@ -53,13 +53,13 @@ OTHER_SHARD: Final = gettext_noop("The new queue is on another shard.")
 
 @dataclass(frozen=True, slots=True)
 class JobMove(Result):
-    """The result of moving jobs to another queue or job name.
+    """The result of moving jobs to another queue, job name or tenant.
 
     Attributes:
-        moved: the ids of the jobs that have the new queue and name.
+        moved: the ids of the jobs that were moved.
         refused: the id of each job that can't be moved, with a sentence that says why.
         skipped: the ids of jobs that were already there, are running, had finished, don't exist,
-            or were locked on every try.
+            or were locked on every try. A move to a tenant refuses running jobs instead.
     """
 
     moved: list[JobId]

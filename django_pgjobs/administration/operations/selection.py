@@ -64,10 +64,7 @@ def validate_job_ids(ids: Iterable[int]) -> list[JobId]:
 
 
 def ids_in_tenant_scope(actor: Actor, ids: list[JobId]) -> list[JobId]:
-    """Return the ids of the jobs that are in the actor's tenant scope.
-
-    The result can't go stale, because a job's tenant never changes.
-    """
+    """Return the ids of the jobs that are in the actor's tenant scope."""
     tenants = tenant_scope(actor)
     if tenants is None:
         return ids

@@ -1,4 +1,4 @@
-"""Resume the queues and job names whose pause has expired."""
+"""Resume the queues, job names and tenants whose pause has expired."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import psycopg
 
 from ...store.maintenance.upkeep import end_pauses
-from ...store.pauses import end_job_pauses, release_resumed_jobs
+from ...store.pauses import end_job_pauses, end_tenant_pauses, release_resumed_jobs
 from ..service import Report
 from .gates import report_unblocked
 
@@ -29,7 +29,11 @@ class PauseKeeper:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """End the pauses that are due, and unblock one batch of jobs."""
-        ended = [*end_pauses(connection), *end_job_pauses(connection)]
+        ended = [
+            *end_pauses(connection),
+            *end_job_pauses(connection),
+            *end_tenant_pauses(connection),
+        ]
         queues = release_resumed_jobs(connection, limit=batch_size)
         report = report_unblocked(
             connection, Counter(queues), listen=self.listen, is_full=len(queues) >= batch_size

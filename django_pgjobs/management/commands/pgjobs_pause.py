@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_pause``: pause queues or job names."""
+"""``manage.py pgjobs_pause``: pause queues, job names or tenants."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from argparse import ArgumentParser
 from typing import Any
 
 from ...administration.operations import pause, pause_job
+from ...administration.operations.tenant_caps import pause_tenant
 from ..arguments import future
 from ..interaction import add_no_input_option, shell_user
 from ..queue_command import QueueCommand
 
 
 class Command(QueueCommand):
-    help = "Pause queues or job names: no new jobs start, but running jobs continue."
+    help = "Pause queues, job names or tenants: no new jobs start, but running jobs continue."
     participle = "paused"
     unchanged = "already paused"
 
@@ -35,3 +36,7 @@ class Command(QueueCommand):
 
     def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
         return pause_job(shell_user(), name, reason=options["reason"], until=options["until"])
+
+    def apply_to_tenant(self, tenant_id: int, options: dict[str, Any]) -> bool:
+        reason = options["reason"]
+        return pause_tenant(shell_user(), tenant_id, reason=reason, until=options["until"])

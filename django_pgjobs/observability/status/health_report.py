@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 import psycopg
@@ -13,8 +14,10 @@ from ...shards import ask_each
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.outages import close_if_broken
 from ..database.schema import first_line, require_usable_schema
+from ..tenant_keys import tenant_labels_for_alerts
 from .disruptions import find_write_problem
-from .health import read_health
+from .health import Health, read_health
+from .named_tenants import find_hashed_tenants
 from .problems import Kind, Problem, problems_as_dict
 
 
@@ -36,12 +39,22 @@ def _check_shard() -> dict[str, Any]:
             refusal = find_write_problem(connection)
             if refusal and refusal.kind is Kind.STANDBY:
                 return problems_as_dict([refusal])
-            return read_health(connection, settings).as_dict()
+            health = read_health(connection, settings)
+            return health.as_dict() | problems_as_dict(_label_tenants(connection, health))
     except CommandError as error:
         return problems_as_dict([Problem(str(error), is_error=True)])
     except psycopg.Error as error:
         problem = f"The job tables cannot be read: {first_line(error)}. Run pgjobs_doctor."
         return problems_as_dict([Problem(problem, is_error=True)])
+
+
+def _label_tenants(connection: psycopg.Connection[Any], health: Health) -> list[Problem]:
+    """Return the problems with tenants' names or UUIDs in place of their hashed ids."""
+    labels: dict[int, str] = {}
+    # The role of a dashboard may not read the keys.
+    with suppress(psycopg.errors.InsufficientPrivilege):
+        labels = tenant_labels_for_alerts(connection, find_hashed_tenants(health.problems, health))
+    return [problem.labeled(labels) if labels else problem for problem in health.problems]
 
 
 def _combine_shards(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:

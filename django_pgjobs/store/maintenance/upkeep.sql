@@ -551,6 +551,7 @@ FROM pending, facts, LATERAL (VALUES
     ('reaper', (SELECT true FROM jobs_active WHERE @is_running(jobs_active) ORDER BY epoch LIMIT 1), NULL),
     ('pauses', facts.is_queue_resuming
         OR EXISTS (SELECT FROM pgjobs_job_pauses AS pause WHERE @is_over(pause))
+        OR EXISTS (SELECT FROM tenant_config WHERE @is_over(tenant_config))
         OR EXISTS (@resumed_gates()), NULL),
     ('stager', facts.is_queue_resuming
         OR @first_due_time() <= statement_timestamp()

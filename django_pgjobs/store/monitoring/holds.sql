@@ -97,9 +97,10 @@ LEFT JOIN LATERAL (
     SELECT log.actor, log.reason, log.acted_at
     FROM admin_audit_log AS log
     WHERE log.subject = holds.subject
-        AND log.act = holds.act
+        AND log.act IN (holds.act, CASE WHEN holds.tenant_id IS NOT NULL AND holds.concurrency = 0 THEN 'pause tenant' END)
         AND (
-            holds.concurrency::text IN (
+            log.act = 'pause tenant'
+            OR holds.concurrency::text IN (
                 log.details ->> 'concurrency', log.details ->> 'at_a_time_override', log.details ->> 'max_concurrent_jobs'
             )
             OR holds.per_period::text IN (log.details ->> 'per_period', log.details ->> 'per_period_override')

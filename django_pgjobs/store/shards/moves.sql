@@ -370,12 +370,16 @@ inherited AS (
     RETURNING kept.tenant_id,
         kept.max_enqueue_per_minute,
         kept.quota_weight,
-        kept.priority_boost
+        kept.priority_boost,
+        kept.paused_until,
+        kept.cap_after_pause
 )
 UPDATE tenant_config
 SET max_enqueue_per_minute = inherited.max_enqueue_per_minute,
     quota_weight = inherited.quota_weight,
-    priority_boost = inherited.priority_boost
+    priority_boost = inherited.priority_boost,
+    paused_until = inherited.paused_until,
+    cap_after_pause = inherited.cap_after_pause
 FROM inherited
 WHERE tenant_config.tenant_id = inherited.tenant_id
 

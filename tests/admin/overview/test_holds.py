@@ -138,7 +138,7 @@ def test_the_hold_of_a_move_is_not_the_operators_to_lift(admin_client):
         "INSERT INTO tenant_holds (tenant_id, had_config) VALUES (7, false) RETURNING 1"
     )
 
-    refused = admin_client.post(url("tenantconfig", "uncap") + "?tenant=7")
+    refused = admin_client.post(url("tenantconfig", "resume") + "?tenant=7")
 
     assert "on hold" in refused.text
     assert TenantConfig.objects.get().max_concurrent_jobs == 0

@@ -73,6 +73,10 @@ READS = {
     "actor_name",
     "record",
     "record_jobs",
+    "record_for_tenant",
+    "resolve_tenant",
+    "read_new_tenant",
+    "copy_finished_keys",
 }
 
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
+from django.core.management import CommandError
 from django.core.management.sql import emit_post_migrate_signal
 from django.db.models import Manager
 from django.utils import timezone
@@ -20,7 +21,7 @@ from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.observability.durations import duration
 from django_pgjobs.operations import cancel, change_limit
 from django_pgjobs.testing import advance, run_jobs
-from tests.docs.blocks import DOCS, blocks_of
+from tests.management.calls import run
 
 pytestmark = pytest.mark.django_db
 
@@ -62,9 +63,7 @@ def migrate(capsys):
 
 
 def run_recipe(job):
-    blocks = blocks_of(DOCS / "guide/tenants.md")
-    (recipe,) = [block.code for block in blocks if "job_keys" in block.code]
-    exec(recipe, {"remind": job})  # noqa: S102
+    run("pgjobs_move", job=job.name, tenant=0, to_tenant_by=True)
 
 
 @pytest.mark.parametrize("secret", ["argument", "step", "message"])
@@ -84,7 +83,7 @@ def test_the_recipe_refuses_a_job_with_an_encrypted_value(deploy, settings, secr
     elif secret == "message":
         old.send("approval", "yes")
 
-    with pytest.raises(RuntimeError, match=str(old.id)):
+    with pytest.raises(CommandError, match="refused: 1"):
         run_recipe(deploy(**options, tenant_by="merchant_id"))
 
     advance("1h")

@@ -24,7 +24,7 @@ SELECT timestamptz '1970-01-01 00:00:00+00' + jobs_waiting_floor.last_value * in
     OR (@schedule.queued_slot_at IS NOT NULL AND NOT @is_unfinished(@schedule.last_job_id))
 )
 
--- is_over(pause): whether the pause of a queue or job name has expired.
+-- is_over(pause): whether the pause of a queue, job name or tenant has expired.
 @pause.paused_until <= statement_timestamp()
 
 -- next_gate(prefix, after): the next gate of one kind that has blocked jobs; null if there is none.

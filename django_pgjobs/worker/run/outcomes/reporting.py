@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from typing import Any, Final
+from uuid import UUID
 
 from django.dispatch import Signal
 
@@ -27,7 +28,9 @@ from ....definitions.arguments.encryption import has_encrypted
 from ....definitions.attempts.context import StopReason, tell_to_stop
 from ....definitions.attempts.privacy import has_redacted_arguments
 from ....definitions.definition import JobDefinition
+from ....definitions.tenancy.keys import read_stored_tenant_key
 from ....outcomes import Retry
+from ....parsing.tenants import may_be_hash, with_stored_key
 from ....sentry import find_reporter
 from ....sentry.marks import IS_REPORTED
 from ....states import EXPECTED_FINGERPRINT, FAILURES, FINAL, JobStatus, Outcome
@@ -139,12 +142,20 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         context.attempt,
         context.max_attempts,
         context.queue,
-        context.tenant_id,
+        _tenant_to_log(attempt),
         (attempt.seconds or 0) * 1000,
         context.worker_id,
         exc_info=loggable_error(attempt, error) if is_error and error is not None else None,
         extra=extra | _tell_sentry(attempt, error, stored),
     )
+
+
+def _tenant_to_log(attempt: Attempt) -> int | str:
+    """Return the tenant's UUID, or else its id. A string key may be personal."""
+    tenant_id = attempt.context.tenant_id
+    stored = read_stored_tenant_key(attempt.job.meta) if may_be_hash(tenant_id) else None
+    key = getattr(with_stored_key(tenant_id, stored), "key", None) if stored else None
+    return str(key) if isinstance(key, UUID) else tenant_id
 
 
 def is_outcome_log_record(record: logging.LogRecord) -> bool:

@@ -1,0 +1,191 @@
+"""Offboard a tenant: pause it, delete its schedules, cancel its jobs, and delete its settings.
+
+The order matters. While the tenant is paused, nothing that a cancellation or a last running job
+enqueues can start, so the next pass cancels it. Deleting the settings ends the pause.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from itertools import count
+from time import monotonic, sleep
+from typing import Final
+
+from django.db import connections, transaction
+from django.db.models import Exists, OuterRef
+
+from ...conf import get_connection, get_shards
+from ...definitions.attempts.context import running_job
+from ...exceptions import OperationError
+from ...models import ActiveJob, CronSchedule, Quota
+from ...models.internal import JobDependency
+from ...parsing.tenants import Tenant
+from ...shards import ask_each, on_shard
+from ...states import SETTLE
+from ...store.execute import JobId
+from ...terminal import note_progress
+from ..access.actors import Actor, require
+from ..access.visibility import require_all_rows
+from ..all_shards import read_all_shards
+from ..tenant_inputs import resolve_tenant
+from .cancellations import CANCEL_JOB, cancel
+from .limit_keys import overrides_of_tenant
+from .limits import CHANGE_LIMIT
+from .reasons import check_reason
+from .schedules import DELETE_SCHEDULE, delete_schedule
+from .selection import BATCH, batched
+from .tenant_caps import ADD_TENANT, CHANGE_TENANT, lock_settings, pause_tenant, record_for_tenant
+
+OFFBOARD_PERMISSIONS: Final = (
+    CHANGE_TENANT,
+    ADD_TENANT,
+    CANCEL_JOB,
+    DELETE_SCHEDULE,
+    "django_pgjobs.delete_tenantconfig",
+    "django_pgjobs.delete_quota",
+)
+
+#: The default time to wait for running jobs.
+TIMEOUT: Final = timedelta(minutes=1)
+
+#: Seconds between passes while it waits.
+_RETRY_AFTER: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Offboarding:
+    """The result of offboarding a tenant.
+
+    Attributes:
+        schedules: the names of the deleted schedules.
+        cancelled: the ids of the jobs that were cancelled.
+        remaining: the ids of the jobs that hadn't ended by the timeout. If there are any, the
+            tenant is still paused and has its settings. Offboard it again later.
+    """
+
+    schedules: list[str]
+    cancelled: list[JobId]
+    remaining: list[JobId]
+
+
+def offboard_tenant(
+    actor: Actor,
+    tenant: Tenant,
+    *,
+    timeout: timedelta = TIMEOUT,
+    run_hooks: bool = False,
+    dry_run: bool = False,
+    reason: str = "",
+) -> Offboarding:
+    """Offboard a tenant on all shards. Safe to repeat.
+
+    Raises:
+        PermissionRequired: the actor lacks one of ``OFFBOARD_PERMISSIONS``.
+        OperationError: the tenant is 0, is that of the calling job, has a schedule in code, or
+            is being moved to another shard.
+    """
+    for permission in OFFBOARD_PERMISSIONS:
+        require(actor, permission)
+    check_reason(reason)
+    with on_shard(None):
+        tenant_id = int(resolve_tenant(actor, tenant))
+        _refuse_unsuitable(actor, tenant_id)
+        if dry_run:
+            jobs = _find_jobs(tenant_id, run_hooks=run_hooks)
+            return Offboarding(_find_schedules(tenant_id), sorted(jobs), [])
+        pause_tenant(actor, tenant_id, reason=reason)
+        result = _empty(actor, tenant_id, timeout, run_hooks=run_hooks, reason=reason)
+        if not result.remaining:
+            ask_each(lambda: _delete_settings(actor, tenant_id, reason))
+    return result
+
+
+def _refuse_unsuitable(actor: Actor, tenant_id: int) -> None:
+    if tenant_id == 0:
+        raise OperationError("Tenant 0 stands for all jobs without a tenant. Name a real one.")
+    if (caller := running_job()) is not None and caller.tenant_id == tenant_id:
+        raise OperationError(
+            f"This job belongs to tenant {tenant_id}, so it would cancel itself. "
+            "Enqueue it with using(tenant=0)."
+        )
+
+    def check_shard() -> None:
+        require_all_rows()
+        declared = CronSchedule.objects.filter(tenant_id=tenant_id, removed_at=None)
+        if schedule := declared.exclude(owner="").first():
+            raise OperationError(
+                f"Schedule {schedule.name!r} of tenant {tenant_id} is declared in the code of "
+                f"{schedule.owner!r}, so the next deploy would restore it. Remove it there first."
+            )
+        if overrides_of_tenant(tenant_id, get_connection().alias).exists():
+            require(actor, CHANGE_LIMIT)
+
+    read_all_shards(check_shard)
+
+
+def _empty(
+    actor: Actor, tenant_id: int, timeout: timedelta, *, run_hooks: bool, reason: str
+) -> Offboarding:
+    """Delete schedules and cancel jobs, until none is left or the timeout has passed."""
+    # A running job can't end while the caller's transaction has its row locked.
+    may_wait = not any(connections[alias].in_atomic_block for alias in get_shards())
+    deadline = monotonic() + (timeout.total_seconds() if may_wait else 0)
+    schedules: list[str] = []
+    cancelled: set[JobId] = set()
+    jobs: dict[JobId, bool] = {}
+    for passes in count():
+        # A job that is still running may write a schedule, so each pass looks for them.
+        for name in _find_schedules(tenant_id):
+            if delete_schedule(actor, name, tenant=tenant_id, reason=reason):
+                schedules.append(name)
+        jobs = _find_jobs(tenant_id, run_hooks=run_hooks)
+        # The second pass cancels the hooks of the first, so it runs even after the deadline.
+        if not jobs or (passes >= 2 and monotonic() >= deadline):  # noqa: PLR2004
+            break
+        to_cancel = sorted(job_id for job_id, is_stopping in jobs.items() if not is_stopping)
+        cancelled_before = len(cancelled)
+        for ids in batched(to_cancel, BATCH):
+            result = cancel(actor, ids, reason=reason)
+            cancelled.update(result.cancelled, result.requested)
+            note_progress("Jobs cancelled", len(cancelled))
+        if len(cancelled) == cancelled_before:
+            sleep(min(_RETRY_AFTER, max(0, deadline - monotonic())))
+    return Offboarding(schedules, sorted(cancelled - jobs.keys()), sorted(jobs))
+
+
+def _find_schedules(tenant_id: int) -> list[str]:
+    def read() -> list[str]:
+        schedules = CronSchedule.objects.filter(tenant_id=tenant_id)
+        return list(schedules.values_list("name", flat=True))
+
+    return sorted({name for names in read_all_shards(read).values() for name in names})
+
+
+def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, bool]:
+    """Return the jobs that must end, and whether each was already asked to stop.
+
+    It is one statement per shard, so it can't miss both a job that ends and what that enqueued.
+    """
+
+    def read() -> list[tuple[JobId, bool]]:
+        # The hooks of Celery tasks only keep the books. Without them, a chord would wait forever.
+        jobs = ActiveJob.objects.filter(tenant_id=tenant_id).exclude(job_name=SETTLE)
+        if run_hooks:
+            # Only the dependency of a hook is written with its parent's outcome.
+            failures = JobDependency.objects.filter(is_batch=False, wants="failure")
+            is_hook = Exists(failures.filter(job_id=OuterRef("pk"), status__isnull=False))
+            jobs = jobs.exclude(is_hook)
+        return list(jobs.values_list("pk", "cancel_requested"))
+
+    return dict(job for jobs in read_all_shards(read).values() for job in jobs)
+
+
+def _delete_settings(actor: Actor, tenant_id: int, reason: str) -> None:
+    alias = get_connection().alias
+    with transaction.atomic(using=alias):
+        Quota.objects.filter(tenant_id=tenant_id).delete()
+        overrides_of_tenant(tenant_id, alias).delete()
+        if config := lock_settings(tenant_id):
+            config.delete(using=alias)
+            record_for_tenant(actor, "offboard tenant", tenant_id, reason, {})

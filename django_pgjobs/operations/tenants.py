@@ -1,0 +1,69 @@
+"""The operator actions on one tenant."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from types import EllipsisType
+
+from ..administration.access.actors import Actor
+from ..administration.inputs import read_duration, read_time
+from ..administration.operations import tenant_caps, tenant_offboarding
+from ..administration.operations.tenant_offboarding import Offboarding
+from ..parsing import Duration
+from ..parsing.tenants import Tenant
+
+
+def pause_tenant(
+    tenant: Tenant, *, until: datetime | str | None = None, reason: str = "", user: Actor = None
+) -> bool:
+    """Stop starting a tenant's jobs; running ones continue. ``tenant`` may also be its name.
+
+    A second pause can extend the first, but never shortens it. Returns False if nothing changed.
+    """
+    return tenant_caps.pause_tenant(user, tenant, reason=reason, until=read_time(until))
+
+
+def resume_tenant(tenant: Tenant, *, reason: str = "", user: Actor = None) -> bool:
+    """Resume a tenant, with the cap that it had. Return False if it wasn't paused."""
+    return tenant_caps.resume_tenant(user, tenant, reason=reason)
+
+
+def change_tenant(
+    tenant: Tenant,
+    *,
+    cap: int | EllipsisType | None = ...,
+    weight: int | EllipsisType | None = ...,
+    reason: str = "",
+    user: Actor = None,
+) -> None:
+    """Set how many of a tenant's jobs may run at once, its fair-share weight, or both.
+
+    None restores the default. A paused tenant stays paused, and gets the cap when it is resumed.
+    """
+    given = {"cap": cap, "weight": weight}
+    numbers = {name: number for name, number in given.items() if number is not ...}
+    tenant_caps.change_tenant(user, tenant, reason=reason, **numbers)
+
+
+def offboard_tenant(
+    tenant: Tenant,
+    *,
+    timeout: Duration = 60,
+    run_hooks: bool = False,
+    dry_run: bool = False,
+    reason: str = "",
+    user: Actor = None,
+) -> Offboarding:
+    """Pause a tenant, delete its schedules, cancel its jobs, and then delete its settings.
+
+    Waits up to ``timeout`` for running jobs, but not inside a transaction. The ``on_failure``
+    hooks of its jobs run only with ``run_hooks``. ``dry_run`` returns what would be removed.
+    """
+    return tenant_offboarding.offboard_tenant(
+        user,
+        tenant,
+        timeout=read_duration(timeout),
+        run_hooks=run_hooks,
+        dry_run=dry_run,
+        reason=reason,
+    )
