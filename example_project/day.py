@@ -19,11 +19,12 @@ from django_pgjobs.operations import pause, set_target
 
 from .mail import FULL
 from .shop.carriers import SERVED
-from .shop.catalog import load, read_lines
+from .shop.catalog import load, make_price_list, read_lines
 from .shop.checkout import check_out
 from .shop.imports import start_import
-from .shop.jobs import ask_for_review, count_sold, daily_report, export_orders, track_parcel
-from .shop.models import Merchant, Order, Product
+from .shop.jobs import ask_for_review, count_sold, daily_report, export_orders
+from .shop.models import Merchant, Order
+from .shop.uploads import read_products
 
 DATA: Final = Path(__file__).parent / "data"
 ORDERS: Final = DATA / "orders.csv"
@@ -31,8 +32,8 @@ ORDERS: Final = DATA / "orders.csv"
 #: How many review requests wait in the paused queue.
 _REVIEWS: Final = 20
 
-#: The import repeats the catalog this many times, so that its batch has several jobs.
-_REPEATED: Final = 50
+#: Enough rows for the import's batch to have several jobs.
+_IMPORTED: Final = 400
 
 #: One in this many customers has a full mailbox.
 _FULL_MAILBOXES: Final = 8
@@ -62,10 +63,10 @@ class Day:
         for order in orders:
             review = ask_for_review.using(queue="reviews", tenant=order.merchant_id)
             review.enqueue(order_id=order.pk)
-        self._import_products(order.merchant)
+        merchant, price_list = make_price_list(_IMPORTED)
+        start_import(merchant, read_products(price_list.encode()))
         tenant = order.merchant_id
         ask_for_review.using(tenant=tenant, delay=timedelta(days=7)).enqueue(order_id=order.pk)
-        track_parcel.using(tenant=tenant).enqueue(order_id=order.pk)
         unwanted = ask_for_review.using(tenant=tenant, delay=timedelta(days=1))
         unwanted.enqueue(order_id=order.pk).cancel(reason="The customer opted out.")
 
@@ -77,25 +78,15 @@ class Day:
             # The report is blocked until the export completes.
             daily_report.using(after=export.enqueue(merchant_id=order.merchant_id)).enqueue()
 
-    def _import_products(self, merchant: Merchant) -> None:
-        lines = [
-            {"sku": item.sku, "name": item.name, "price": str(item.price)}
-            for item in merchant.products.all()
-        ]
-        invalid = {"sku": "KW-NEW", "name": "New", "price": "free"}
-        start_import(merchant, [*lines * _REPEATED, invalid])
-
     def _place_order(self) -> Order:
         lines, number = next(self._baskets), next(self._number)
         address = {name: lines[0][name] for name in ("email", "city", "country")}
         address["name"] = lines[0]["customer"]
         if number % _FULL_MAILBOXES == 0:
             address["email"] = f"customer-{number}@{FULL}"
-        products = {line["sku"]: int(line["quantity"]) for line in lines}
-        basket = {
-            product: products[product.sku] for product in Product.objects.filter(sku__in=products)
-        }
-        return check_out(Merchant.objects.get(slug=lines[0]["merchant"]), address, basket)
+        merchant = Merchant.objects.get(slug=lines[0]["merchant"])
+        basket = {merchant.products.get(sku=line["sku"]): int(line["quantity"]) for line in lines}
+        return check_out(merchant, address, basket)
 
 
 def _read_baskets(path: Path) -> list[list[dict[str, str]]]:

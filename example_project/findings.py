@@ -24,10 +24,9 @@ from .shop.jobs import (
     count_sold,
     daily_report,
     export_orders,
-    import_products,
     send_receipt,
 )
-from .shop.models import Export, Merchant, Order, OrderLine, Product
+from .shop.models import Export, ImportPart, Merchant, Order, OrderLine, Product
 
 _REFUSED = "SMTPRecipientsRefused"
 
@@ -200,8 +199,7 @@ def _check_dead() -> Check:
 
 def _check_import(catcher: MailCatcher) -> Check:
     products = Product.objects.filter(merchant__imports__isnull=False).count()
-    results = CompletedJob.objects.of_job(import_products.name).values_list("result", flat=True)
-    errors = sum(len(result) for result in results)
+    errors = sum(map(len, ImportPart.objects.values_list("errors", flat=True)))
     mails = [m for m in catcher.messages if "import-" in str(m["Message-ID"])]
     right = products and errors and [len(str(m.get_content()).split("\n")) for m in mails]
     return Check(
@@ -234,9 +232,8 @@ def _check_delays() -> Check:
 
 
 def _check_counts() -> Check:
-    sold = dict(Product.objects.values_list("sku", "sold"))
-    totals = OrderLine.objects.values_list("product__sku").annotate(total=Sum("quantity"))
-    wrong = [sku for sku, total in totals if sold[sku] != total]
+    products = Product.objects.annotate(total=Sum("lines__quantity", default=0))
+    wrong = list(products.exclude(sold=F("total")).values_list("sku", flat=True))
     has_run = CompletedJob.objects.of_job(count_sold.name).exists()
     problem = f"Wrong: {_some(wrong)}." if wrong else "" if has_run else "None ran."
     return Check("The async job counted each product's sales correctly", problem)

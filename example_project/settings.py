@@ -82,8 +82,6 @@ else:
     EMAIL_HOST, EMAIL_PORT, EMAIL_TIMEOUT = SMTP["host"], SMTP["port"], SMTP["timeout"]
 DEFAULT_FROM_EMAIL = "shop@shop.example"
 
-TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES": ["email"]}}
-
 # The intervals are short so that you can watch a crashed worker's jobs recover within seconds.
 # In production, use the defaults.
 PGJOBS = {

@@ -41,6 +41,6 @@ def _place(browser: Browser, lines: list[dict[str, str]]) -> str:
         "email": first["email"],
         "city": first["city"],
         "country": first["country"],
-        **{line["sku"]: line["quantity"] for line in lines},
+        **{f"sku-{line['sku']}": line["quantity"] for line in lines},
     }
     return browser.post(f"/merchants/{first['merchant']}/", fields)

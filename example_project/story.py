@@ -21,7 +21,7 @@ from .findings import Findings, collect
 from .mail import MailCatcher
 from .processes import command, wait_until, website
 from .report import show
-from .shop.catalog import load
+from .shop.catalog import load, make_price_list
 from .shop.jobs import daily_report, export_orders
 from .shop.models import Merchant
 from .shopping import place_orders
@@ -31,10 +31,8 @@ ORDERS: Final = Path(__file__).parent / "data" / "orders.csv"
 #: The merchant that requests an export.
 EXPORTING: Final = "kaesewerk"
 
-#: The merchant that imports products, some of them without a price.
-IMPORTING: Final = "papierladen"
-LINES: Final = 5_000
-WITHOUT_PRICE: Final = 5
+#: The size of the import.
+ROWS: Final = 5_000
 
 #: How long the jobs may take after the last order.
 TIMEOUT_SECONDS: Final = 60
@@ -81,9 +79,7 @@ def _run(catcher: MailCatcher, logs: Path) -> Findings:
         _kill(first)
         started.enter_context(command(*exporter, log=logs / "exporter"))
 
-        _print_step(
-            f"Import {LINES:,} products from a CSV, {WITHOUT_PRICE} of them without a price"
-        )
+        _print_step(f"Import {ROWS:,} products from a CSV, some of them without a price")
         _import(site)
 
         _print_step("Place the orders over HTTP")
@@ -97,18 +93,14 @@ def _run(catcher: MailCatcher, logs: Path) -> Findings:
 
 def _export(site: str) -> None:
     merchant = Merchant.objects.get(slug=EXPORTING)
-    Browser(site).post(f"/merchants/{merchant.slug}/export/", {})
+    Browser(site).post(f"/merchants/{merchant.slug}/export/start/", {})
     running = ActiveJob.objects.running().of_job(export_orders.name)
     wait_until(running.exists, "the export to start", seconds=30)
 
 
 def _import(site: str) -> None:
-    Merchant.objects.create(slug=IMPORTING, name="Papierladen", email="paper@shop.example")
-    lines = ["sku,name,price"]
-    for number in range(LINES):
-        price = "" if number % (LINES // WITHOUT_PRICE) == 0 else f"{number % 90}.50"
-        lines.append(f"PA-{number},Paper {number},{price}")
-    Browser(site).upload(f"/merchants/{IMPORTING}/import/", "file", "\n".join(lines))
+    merchant, price_list = make_price_list(ROWS)
+    Browser(site).upload(f"/merchants/{merchant.slug}/import/", "file", price_list)
 
 
 def _kill(worker: Popen[bytes]) -> None:

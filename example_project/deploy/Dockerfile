@@ -13,7 +13,7 @@ FROM python:3.13-slim
 RUN apt-get update && apt-get install --yes --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 WORKDIR /srv/shop
 COPY --from=build /wheels /wheels
-RUN pip install --no-cache-dir /wheels/*.whl "psycopg[binary]~=3.3" "django-environ~=0.12" "aiosmtpd~=1.4" "django-tasks~=0.12"
+RUN pip install --no-cache-dir /wheels/*.whl "psycopg[binary]~=3.3" "django-environ~=0.12" "aiosmtpd~=1.4"
 COPY example_project example_project
 # Log lines are written immediately, and the root file system can be read-only.
 ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1

@@ -1,4 +1,4 @@
-"""Load the merchants and products from a CSV file of orders."""
+"""Sample data: the merchants and products in a CSV file of orders, and a price list."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from django.db import transaction
 
-from .models import Merchant, Product
+from .models import Merchant
 
 
 def read_lines(path: Path) -> Iterator[dict[str, str]]:
@@ -27,11 +27,19 @@ def load(path: Path) -> None:
                 slug=slug,
                 defaults={"name": line["merchant_name"], "email": f"{slug}@shop.example"},
             )
-            Product.objects.get_or_create(
+            merchant.products.get_or_create(
                 sku=line["sku"],
-                defaults={
-                    "merchant": merchant,
-                    "name": line["product"],
-                    "price": Decimal(line["price"]),
-                },
+                defaults={"name": line["product"], "price": Decimal(line["price"])},
             )
+
+
+def make_price_list(rows: int) -> tuple[Merchant, str]:
+    """Return a merchant and a CSV file for it to import. One row in a thousand has no price."""
+    merchant, _ = Merchant.objects.get_or_create(
+        slug="papierladen", defaults={"name": "Papierladen", "email": "paper@shop.example"}
+    )
+    lines = ["sku,name,price"]
+    for number in range(rows):
+        price = f"{number % 90}.50" if number % 1_000 else ""
+        lines.append(f"PA-{number},Paper {number},{price}")
+    return merchant, "\n".join(lines)

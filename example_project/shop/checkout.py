@@ -41,11 +41,12 @@ def _enqueue_jobs(order: Order, basket: Mapping[Product, int]) -> None:
     receipt = send_receipt.using(tenant=tenant, tags=["order"]).enqueue(order_id=order.pk)
     shipment = book_shipment.using(tenant=tenant).enqueue(order_id=order.pk, country=order.country)
     count_sold.using(tenant=tenant).enqueue(product_ids=[product.pk for product in basket])
-    # The idempotency key means one review request per customer, however often they order.
+    # While a customer's review request waits, the key keeps their next orders from adding more.
     ask_for_review.using(
         tenant=tenant,
         delay=settings.SHOP_REVIEW_DELAY,
         idempotency_key=f"customer-{order.customer_id}",
     ).enqueue(order_id=order.pk)
-    order.receipt_job, order.shipment_job = receipt.id, shipment.id
+    order.receipt_job = receipt.id
+    order.shipment_job = shipment.id
     order.save(update_fields=["receipt_job", "shipment_job"])

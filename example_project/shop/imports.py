@@ -9,23 +9,27 @@ from django.db import transaction
 from django_pgjobs import enqueue_batch
 
 from .jobs import import_products, mail_summary
-from .models import Import, Merchant
+from .models import Import, ImportPart, Merchant
+from .uploads import Row
 
-#: Lines per job. Each job saves its lines with one query.
+#: Rows per job. Each job saves its rows with one query.
 PART: Final = 100
 
 
-def start_import(merchant: Merchant, lines: list[dict[str, str]]) -> Import:
+@transaction.atomic
+def start_import(merchant: Merchant, rows: list[Row]) -> Import:
     """Start importing products. The import and its jobs are committed together."""
-    parts = [lines[start : start + PART] for start in range(0, len(lines), PART)]
-    job = import_products.using(tenant=merchant.pk)
-    with transaction.atomic():
-        started = Import.objects.create(merchant=merchant)
-        batch = enqueue_batch(
-            [job.prepare(merchant_id=merchant.pk, lines=part) for part in parts],
-            name=str(started),
-            always=mail_summary.prepare(import_id=started.pk),
-        )
-        started.batch_id = batch.id
-        started.save(update_fields=["batch_id"])
+    started = Import.objects.create(merchant=merchant, row_count=len(rows))
+    slices = [rows[start : start + PART] for start in range(0, len(rows), PART)]
+    parts = ImportPart.objects.bulk_create(
+        ImportPart(source=started, rows=own, first_line=own[0]["line"], last_line=own[-1]["line"])
+        for own in slices
+    )
+    batch = enqueue_batch(
+        [import_products.using(tenant=merchant.pk).prepare(part_id=part.pk) for part in parts],
+        name=str(started),
+        always=mail_summary.using(tenant=merchant.pk).prepare(import_id=started.pk),
+    )
+    started.batch_id = batch.id
+    started.save(update_fields=["batch_id"])
     return started

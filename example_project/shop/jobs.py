@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import csv
 import io
-import logging
 from codecs import iterdecode
 from dataclasses import dataclass
 from datetime import timedelta
@@ -19,7 +18,6 @@ from django.core.exceptions import ValidationError
 from django.core.mail import EmailMessage
 from django.db.models import F, OuterRef, Subquery, Sum
 from django.db.models.functions import Coalesce
-from django.template.defaultfilters import pluralize
 from django.template.loader import render_to_string
 from django.utils import timezone
 
@@ -33,13 +31,21 @@ from django_pgjobs import (
     Snooze,
     job,
 )
-from django_pgjobs.celery import with_delay
 from django_pgjobs.commands import schedule_command
 
 from .carriers import NotDeliverable, book
-from .models import Customer, Export, Import, Merchant, Order, OrderLine, Product, Refund
-
-logger = logging.getLogger(__name__)
+from .models import (
+    Customer,
+    Export,
+    Import,
+    ImportPart,
+    Merchant,
+    Order,
+    OrderLine,
+    Product,
+    Refund,
+)
+from .uploads import clean_row
 
 #: One circuit breaker per country, so one carrier's outage doesn't delay the other shipments.
 CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(seconds=10))
@@ -108,107 +114,105 @@ def ask_for_review(*, order_id: int) -> None:
     ).send()
 
 
-@with_delay
 @job
-def track_parcel(*, order_id: int) -> None:
-    """Poll the carrier every 15 minutes until the parcel has arrived."""
-    order = Order.objects.get(pk=order_id)
-    if timezone.now() < order.placed_at + timedelta(days=2):
-        raise Snooze(timedelta(minutes=15))
-
-
-@job
-def refund_order(context: JobContext, *, order_id: int) -> str:
+def refund_order(context: JobContext, *, order_id: int, url: str) -> None:
     """Ask the merchant to approve a refund, wait up to three days, and pay it as store credit."""
-    # Each step reads its own rows, because they can change between replays.
-    refunds = Refund.objects.select_related("order__customer", "order__merchant")
-
-    def ask() -> None:
-        refund = refunds.get(order_id=order_id)
-        body = f"Approve or reject it at {refund.get_absolute_url()}"
-        EmailMessage(f"{refund} needs a decision", body, to=[refund.order.merchant.email]).send()
-
-    def settle() -> str:
-        refund = refunds.get(order_id=order_id)
-        if not decision.arrived:
-            refund.status = Refund.Status.EXPIRED
-        elif decision.value is True:
-            refund.status = Refund.Status.PAID
-            # Adding is safe only because an atomic step takes effect exactly once.
-            customer = Customer.objects.filter(pk=refund.order.customer_id)
-            customer.update(credit=F("credit") + refund.order.total)
-        else:
-            refund.status = Refund.Status.REJECTED
-        refund.save(update_fields=["status"])
-        return str(refund.status)
-
-    def tell() -> None:
-        refund = refunds.get(order_id=order_id)
-        EmailMessage(f"{refund}: {status}", to=[refund.order.customer.email]).send()
-
-    context.step("ask merchant", ask)
+    if not context.step("ask merchant", lambda: _ask_merchant(order_id, url)):
+        return
     decision = context.receive("decision", timeout=timedelta(days=3))
-    status = context.step("settle", settle, atomic=True)
-    context.step("tell customer", tell)
-    return status
+    if not decision.arrived:
+        status = Refund.Status.EXPIRED
+    elif decision.value == Refund.Decision.APPROVED:
+        status = Refund.Status.PAID
+    elif decision.value == Refund.Decision.REJECTED:
+        status = Refund.Status.REJECTED
+    else:
+        raise Cancel(
+            'The decision must be "yes" or "no". Retry from that step, and send it again.'
+        )
+    if context.step("settle", lambda: _settle(order_id, status), atomic=True):
+        context.step("tell customer", lambda: _tell_customer(order_id))
+
+
+def _ask_merchant(order_id: int, url: str) -> bool:
+    """Ask for a decision, and return whether the refund needs one."""
+    refund = Refund.objects.get(pk=order_id)
+    if refund.status != Refund.Status.REQUESTED:
+        return False
+    body = f"Approve or reject it at {url}"
+    EmailMessage(f"{refund} needs a decision", body, to=[refund.order.merchant.email]).send()
+    return True
+
+
+def _settle(order_id: int, status: Refund.Status) -> bool:
+    """Settle a refund, or return False if it is already settled."""
+    # An atomic step runs once per job, but an operator can clone the job or retry it from a step.
+    # So the refund's own row decides whether to pay.
+    if not Refund.objects.filter(pk=order_id, status=Refund.Status.REQUESTED).update(
+        status=status
+    ):
+        return False
+    if status == Refund.Status.PAID:
+        order = Order.objects.get(pk=order_id)
+        Customer.objects.filter(pk=order.customer_id).update(credit=F("credit") + order.total)
+    return True
+
+
+def _tell_customer(order_id: int) -> None:
+    refund = Refund.objects.get(pk=order_id)
+    EmailMessage(f"{refund}: {refund.status}", to=[refund.order.customer.email]).send()
 
 
 @job(cron="0 6 * * *", timezone="Europe/Berlin")
 def daily_report() -> dict[str, int]:
-    """Email the day's order counts every morning."""
-    midnight = timezone.now().replace(hour=0, minute=0, second=0, microsecond=0)
-    orders = Order.objects.filter(placed_at__gte=midnight)
+    """Email the order counts of the last 24 hours every morning."""
+    orders = Order.objects.filter(placed_at__gte=timezone.now() - timedelta(days=1))
     counts = {m.name: orders.filter(merchant=m).count() for m in Merchant.objects.all()}
     EmailMessage(
-        subject=f"Orders for {midnight:%d %B %Y}",
+        subject="Orders in the last 24 hours",
         body="\n".join(f"{count:5} {name}" for name, count in counts.items()),
         to=["reports@shop.example"],
     ).send()
     return counts
 
 
-@job(keep_logs="all")
-def import_products(*, merchant_id: int, lines: list[dict[str, str]]) -> list[str]:
-    """Save the valid lines in one part of an import. Log and return the errors in the others."""
-    products, errors = {}, []
-    for line in lines:
-        product = Product(merchant_id=merchant_id, **line)
+@job(atomic=True)
+def import_products(*, part_id: int) -> None:
+    """Save the valid rows of one part of an import, and the errors in the others, together."""
+    part = ImportPart.objects.select_related("source").get(pk=part_id)
+    products = []
+    part.errors = []
+    for row in part.rows:
         try:
-            # Validating the merchant would cost one query per line.
-            product.clean_fields(exclude=["merchant"])
-            products[product.sku] = product
+            products.append(Product(merchant_id=part.source.merchant_id, **clean_row(row)))
         except ValidationError as error:
-            errors.append(f"{product.sku}: {' '.join(error.messages)}")
-            logger.warning("skipped invalid line: %s", line)
+            # A retry wouldn't fix the row, so the job goes on.
+            part.errors += error.messages
     Product.objects.bulk_create(
-        products.values(),
+        products,
         update_conflicts=True,
-        unique_fields=["sku"],
+        unique_fields=["merchant", "sku"],
         update_fields=["name", "price"],
     )
-    return errors
+    part.imported = len(products)
+    part.save(update_fields=["imported", "errors"])
 
 
 @job(queue="email")
-def mail_summary(context: JobContext, *, import_id: int) -> None:
-    """Email a summary of an import after all of its jobs have finished."""
+def mail_summary(*, import_id: int) -> None:
+    """Email a summary of an import after all of its jobs have finished or been cancelled."""
     done = Import.objects.select_related("merchant").get(pk=import_id)
-    errors = [
-        error
-        for part in context.parents
-        for error in ([part.error] if part.result is None else part.result)
-    ]
     EmailMessage(
-        subject=f"{done} finished with {len(errors)} error{pluralize(errors)}",
-        body="\n".join(errors),
+        subject=f"{done}: {done.summary()}",
+        body="\n".join(done.problems()),
         to=[done.merchant.email],
         headers={"Message-ID": f"<import-{done.pk}@shop.example>"},
     ).send()
 
 
-@job(limits=[LLM], timeout=timedelta(minutes=5))
+@job(limits=[LLM], timeout=timedelta(minutes=5), unique_by="prompt")
 def write_newsletter(context: JobContext, *, prompt: str, tokens: int) -> None:
-    """Stream a text from the LLM to the page. After a 429, all newsletters wait."""
+    """Stream a draft from the LLM to the page. After a 429, all newsletters wait."""
     try:
         with urlopen(settings.SHOP_LLM_URL, prompt.encode(), timeout=120) as response:  # noqa: S310
             for text in iterdecode(iter(response.read1, b""), "utf-8"):
@@ -221,28 +225,44 @@ def write_newsletter(context: JobContext, *, prompt: str, tokens: int) -> None:
         raise
 
 
-@job(queue="exports")
+@job(queue="exports", unique_by="merchant_id")
 def export_orders(context: JobContext, *, merchant_id: int) -> int:
-    """Export a merchant's orders as CSV, and return the number of lines."""
+    """Export a merchant's orders as CSV, and return the ID of the ``Export``."""
+    _simulate_slow_query(context)
     lines = OrderLine.objects.filter(order__merchant_id=merchant_id).order_by("pk")
-    content = io.StringIO()
-    writer = csv.writer(content)
-    for line in lines.select_related("order", "product"):
-        writer.writerow([line.order_id, line.product.sku, line.quantity, line.unit_price])
-    _simulate_slow_export(context)
-    Export.objects.update_or_create(
-        job_id=context.id, defaults={"merchant_id": merchant_id, "content": content.getvalue()}
+    total = lines.count()
+    text = io.StringIO()
+    writer = csv.writer(text)
+    writer.writerow(["order", "sku", "quantity", "price"])
+    for done, line in enumerate(lines.select_related("product").iterator(), start=1):
+        _stop_if_asked(context)
+        writer.writerow(
+            [line.order_id, _as_text(line.product.sku), line.quantity, line.unit_price]
+        )
+        context.progress(done, total, "lines")
+    export, _ = Export.objects.update_or_create(
+        job_id=context.id, defaults={"merchant_id": merchant_id, "content": text.getvalue()}
     )
-    return len(lines)
+    return export.pk
 
 
-def _simulate_slow_export(context: JobContext) -> None:
-    started, length = monotonic(), settings.SHOP_EXPORT_DURATION.total_seconds()
+def _as_text(cell: str) -> str:
+    """Keep a spreadsheet from running a cell as a formula."""
+    return f"'{cell}" if cell.startswith(("=", "+", "-", "@")) else cell
+
+
+def _stop_if_asked(context: JobContext) -> None:
+    if context.is_cancelled:
+        raise Cancel("The export was cancelled.")
+    if context.is_stopping:
+        # This worker is shutting down. Another worker will restart the export.
+        raise Snooze(timedelta(0))
+
+
+def _simulate_slow_query(context: JobContext) -> None:
+    started = monotonic()
+    length = settings.SHOP_EXPORT_DURATION.total_seconds()
     while (passed := monotonic() - started) < length:
-        context.progress(int(100 * passed / length), 100, "written")
-        if context.is_cancelled:
-            raise Cancel("The export was cancelled.")
-        if context.is_stopping:
-            # This worker is shutting down. Another worker will restart the export.
-            raise Snooze(timedelta(0))
+        _stop_if_asked(context)
+        context.progress(int(100 * passed / length), 100, "read")
         sleep(0.1)

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from itertools import groupby
 
+from django.core.validators import MinValueValidator
 from django.db import models
 from django.urls import reverse
+from django.utils.functional import cached_property
+
+from django_pgjobs import get_jobs
 
 
 class Merchant(models.Model):
@@ -29,13 +34,14 @@ class Product(models.Model):
     """A product that a merchant sells."""
 
     merchant = models.ForeignKey(Merchant, models.CASCADE, related_name="products")
-    sku = models.CharField(max_length=20, unique=True)
+    sku = models.CharField(max_length=20)
     name = models.CharField(max_length=100)
-    price = models.DecimalField(max_digits=8, decimal_places=2)
+    price = models.DecimalField(max_digits=8, decimal_places=2, validators=[MinValueValidator(0)])
     sold = models.PositiveIntegerField(default=0, editable=False)
 
     class Meta:
         ordering = ("sku",)
+        constraints = (models.UniqueConstraint(fields=("merchant", "sku"), name="merchant_sku"),)
 
     def __str__(self) -> str:
         return self.name
@@ -109,8 +115,13 @@ class Refund(models.Model):
         REJECTED = "rejected"
         EXPIRED = "expired"
 
+    class Decision(models.TextChoices):
+        APPROVED = "yes"
+        REJECTED = "no"
+
     order = models.OneToOneField(Order, models.CASCADE, primary_key=True)
     status = models.CharField(max_length=10, choices=Status, default=Status.REQUESTED)
+    decision = models.CharField(max_length=3, choices=Decision, blank=True)
     decided_by = models.CharField(max_length=150, blank=True)
     job_id = models.BigIntegerField(default=0, editable=False)
 
@@ -120,11 +131,20 @@ class Refund(models.Model):
     def get_absolute_url(self) -> str:
         return reverse("refund", args=[self.pk])
 
+    @cached_property
+    def state(self) -> str:
+        """The status, or "stopped" while no job will settle it. A retry of the job undoes that."""
+        if self.status != self.Status.REQUESTED:
+            return self.status
+        job = get_jobs([self.job_id]).get(self.job_id)
+        return "stopped" if job is None or job.status in {"dead", "cancelled"} else self.status
+
 
 class Import(models.Model):
     """A product import from a CSV file, run as a batch of jobs."""
 
     merchant = models.ForeignKey(Merchant, models.CASCADE, related_name="imports")
+    row_count = models.PositiveIntegerField(default=0, editable=False)
     batch_id = models.BigIntegerField(default=0, editable=False)
 
     def __str__(self) -> str:
@@ -133,9 +153,42 @@ class Import(models.Model):
     def get_absolute_url(self) -> str:
         return reverse("import", args=[self.pk])
 
+    def summary(self) -> str:
+        """Say how many rows were imported."""
+        imported = self.parts.aggregate(rows=models.Sum("imported", default=0))["rows"]
+        return f"{imported:,} of {self.row_count:,} rows imported"
+
+    def problems(self) -> list[str]:
+        """Name every line that a finished import has left out."""
+        problems: list[str] = []
+        parts = self.parts.defer("rows").order_by("first_line")
+        for has_run, group in groupby(parts, key=lambda part: part.imported is not None):
+            adjacent = list(group)
+            if has_run:
+                problems += [error for part in adjacent for error in part.errors]
+            else:
+                lines = f"Lines {adjacent[0].first_line} to {adjacent[-1].last_line}"
+                problems.append(f"{lines}: Not imported, because the import was stopped.")
+        return problems
+
+
+class ImportPart(models.Model):
+    """The rows for one job of an import, and their outcome, which outlasts the job's history."""
+
+    source = models.ForeignKey(Import, models.CASCADE, related_name="parts")
+    rows = models.JSONField()
+    first_line = models.PositiveIntegerField()
+    last_line = models.PositiveIntegerField()
+    # None unless the job has completed.
+    imported = models.PositiveIntegerField(null=True)
+    errors = models.JSONField(default=list)
+
+    def __str__(self) -> str:
+        return f"Lines {self.first_line} to {self.last_line}"
+
 
 class Export(models.Model):
-    """A merchant's orders as CSV, created by a job."""
+    """A merchant's orders as CSV. Workers and the website share no disk, so it is a row."""
 
     # An export that runs twice replaces its own result.
     job_id = models.BigIntegerField(primary_key=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from django.contrib.auth.decorators import permission_required
+from django.core.exceptions import BadRequest
 from django.db import transaction
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
@@ -24,7 +25,10 @@ def request_refund(request: HttpRequest, order_id: int) -> HttpResponse:
     order = get_object_or_404(Order, pk=order_id)
     refund, is_new = Refund.objects.get_or_create(order=order)
     if is_new:
-        refund.job_id = refund_order.using(tenant=order.merchant_id).enqueue(order_id=order.pk).id
+        # A job has no request, so the link for its email is built here.
+        url = request.build_absolute_uri(refund.get_absolute_url())
+        job = refund_order.using(tenant=order.merchant_id).enqueue(order_id=order.pk, url=url)
+        refund.job_id = job.id
         refund.save()
     return redirect(order)
 
@@ -36,11 +40,16 @@ def decide_refund(request: HttpRequest, order_id: int) -> HttpResponse:
     refund = get_object_or_404(Refund, pk=order_id)
     if request.method != "POST":
         return render(request, "shop/refund.html", {"refund": refund})
-    # The message and the name commit together. A second decision, or a late one, is refused.
+    decision = request.POST.get("decision", "")
+    if decision not in Refund.Decision.values:
+        raise BadRequest('The decision must be "yes" or "no".')
+    # The message and its record commit together. A second decision, or a late one, is refused.
     with suppress(JobNotFound), transaction.atomic():
-        if get_job(refund.job_id).send("decision", "approve" in request.POST):
+        if get_job(refund.job_id).send("decision", decision):
+            refund.decision = decision
             refund.decided_by = request.user.get_username()
-            refund.save(update_fields=["decided_by"])
+            refund.save(update_fields=["decision", "decided_by"])
             return redirect(refund)
+    refund.refresh_from_db()
     context = {"refund": refund, "error": "This refund is no longer waiting for a decision."}
     return render(request, "shop/refund.html", context, status=409)

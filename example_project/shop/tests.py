@@ -16,8 +16,9 @@ from django.test import TestCase, override_settings
 from django.test.utils import CaptureQueriesContext
 from django.utils import translation
 
-from django_pgjobs import get_job
-from django_pgjobs.models import CompletedJob
+from django_pgjobs import Batch, get_job
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations import redrive
 from django_pgjobs.testing import (
     advance,
     assert_enqueued,
@@ -28,7 +29,6 @@ from django_pgjobs.testing import (
 )
 
 from .carriers import NotDeliverable
-from .imports import start_import
 from .jobs import (
     ask_for_review,
     book_shipment,
@@ -36,11 +36,10 @@ from .jobs import (
     daily_report,
     export_orders,
     import_products,
+    refund_order,
     send_receipt,
-    track_parcel,
 )
-from .models import Export, Merchant, Order, Product, Refund
-from .uploads import read_products
+from .models import Import, Merchant, Order, Product, Refund
 
 
 class ShopTestCase(TestCase):
@@ -53,7 +52,7 @@ class ShopTestCase(TestCase):
 
     def order(self, **answers: str) -> Order:
         form = {"name": "Ann", "email": "ann@post.example", "city": "Graz", "country": "AT"}
-        self.client.post(self.merchant.get_absolute_url(), {**form, "INK": "2", **answers})
+        self.client.post(self.merchant.get_absolute_url(), {**form, "sku-INK": "2", **answers})
         return Order.objects.latest("pk")
 
     def subjects(self) -> list[str]:
@@ -72,9 +71,27 @@ class OrderTests(ShopTestCase):
         assert_enqueued(ask_for_review.using(delay=settings.SHOP_REVIEW_DELAY))
 
     def test_an_order_without_a_product_enqueues_nothing(self):
-        self.client.post(self.merchant.get_absolute_url(), {"name": "Ann", "INK": "0"})
+        self.client.post(self.merchant.get_absolute_url(), {"name": "Ann", "sku-INK": "0"})
 
         assert_not_enqueued()
+
+    def test_a_large_catalog_is_ordered_from_one_page(self):
+        Product.objects.bulk_create(
+            Product(merchant=self.merchant, sku=f"A{n:04}", name="A", price=1)
+            for n in range(1_200)
+        )
+        form = self.client.get(self.merchant.get_absolute_url(), {"page": 12}).context["form"]
+
+        order = self.order(**dict.fromkeys(form.products, "0") | {"sku-A1199": "3"})
+
+        self.assertEqual(order.total, 13)
+
+    def test_a_sku_may_be_the_name_of_another_field(self):
+        Product.objects.create(merchant=self.merchant, sku="city", name="Map", price=1)
+
+        order = self.order(**{"sku-city": "1"})
+
+        self.assertEqual((order.city, order.total), ("Graz", 11))
 
 
 class JobTests(ShopTestCase):
@@ -157,51 +174,12 @@ class JobTests(ShopTestCase):
         one, other = mail.outbox
         self.assertEqual(one.extra_headers["Message-ID"], other.extra_headers["Message-ID"])
 
-    def test_an_import_sends_one_summary_email(self):
-        started = start_import(
-            self.merchant, read_products(b"sku,name,price\nINK,Ink,6\nPEN,Pen,much\nNIB,Nib,1")
-        )
-
-        run_jobs(raise_errors=False)
-
-        self.assertEqual(self.subjects(), [f"{started} finished with 1 error"])
-        self.assertIn("PEN: ", mail.outbox[0].body)
-        self.ink.refresh_from_db()
-        self.assertEqual(self.ink.price, 6)
-        self.assertContains(self.client.get(started.get_absolute_url()), "1 of 1 parts, 1 error")
-        self.assertIn("'sku': 'PEN'", CompletedJob.objects.get(batch_id=started.batch_id).log)
-
-    def test_the_form_rejects_a_file_with_shifted_cells(self):
-        file = SimpleUploadedFile("pots.csv", b"sku,name,price\nPOT,Pot,1,249.90")
-
-        response = self.client.post("/merchants/inks/import/", {"file": file})
-
-        self.assertContains(response, "Line 2", status_code=400)
-        assert_not_enqueued(import_products)
-
-    def test_the_largest_accepted_rows_fit_in_a_job(self):
-        rows = [f"{n:🍵>20},{'🍵' * 100},{'🍵' * 20}" for n in range(100)]
-        file = SimpleUploadedFile("tea.csv", "\n".join(["sku,name,price", *rows]).encode())
-
-        response = self.client.post("/merchants/inks/import/", {"file": file})
-
-        self.assertEqual(response.status_code, 302)
-
     def test_a_report_is_sent_every_morning(self):
         advance("2 days", schedules=[daily_report])
 
         run_jobs()
 
         self.assertEqual(len(self.subjects()), 2)
-
-    @override_settings(SHOP_EXPORT_DURATION=timedelta(0))
-    def test_an_export_has_a_line_for_each_product_of_an_order(self):
-        order = self.order()
-        export_orders.enqueue(merchant_id=self.merchant.pk)
-
-        run_jobs()
-
-        self.assertEqual(Export.objects.get().content, f"{order.pk},INK,2,5.00\r\n")
 
     def test_deleting_an_order_recounts_its_products(self):
         order = self.order()
@@ -214,25 +192,144 @@ class JobTests(ShopTestCase):
         self.assertEqual(self.ink.sold, 0)
 
 
+class ImportTests(ShopTestCase):
+    """An import says what became of every row."""
+
+    def upload(self, *lines: str, slug: str = "inks") -> Import:
+        file = SimpleUploadedFile("prices.csv", "\n".join(["sku,name,price", *lines]).encode())
+        self.client.post(f"/merchants/{slug}/import/", {"file": file})
+        return Import.objects.latest("pk")
+
+    def test_an_import_shows_progress_and_sends_one_summary(self):
+        started = self.upload("INK,Ink,6", "PEN,Pen,much", "NIB,Nib,0")
+        self.assertContains(self.client.get(started.get_absolute_url()), "<progress")
+
+        run_jobs()
+
+        self.assertEqual(self.subjects(), [f"{started}: 2 of 3 rows imported"])
+        self.assertEqual(mail.outbox[0].body, "Line 3, price: Enter a number.")
+        self.assertEqual(dict(Product.objects.values_list("sku", "price")), {"INK": 6, "NIB": 0})
+
+    def test_each_error_names_its_line_and_column(self):
+        lines = [",A,1", ",B,1", "", "C,,", "D,D,-5.00", "E,E,1", "E,F,2", f"G,{'g' * 70_000},1"]
+        started = self.upload(*lines)
+
+        run_jobs()
+
+        self.assertEqual(
+            [problem.partition(":")[0].removeprefix("Line ") for problem in started.problems()],
+            ["2, sku", "3, sku", "5, name", "5, price", "6, price", "8, sku", "9, name"],
+        )
+        self.assertEqual(Product.objects.get(sku="E").price, 1)
+
+    def test_merchants_can_have_the_same_sku(self):
+        other = Merchant.objects.create(slug="dyes", name="Dyes", email="dyes@shop.example")
+        self.upload("INK,Dye,9", slug="dyes")
+
+        run_jobs()
+
+        self.assertEqual(self.order().total, 10)
+        self.assertEqual(other.products.get().price, 9)
+
+    def test_a_cancelled_import_names_the_lines_that_it_left_out(self):
+        started = self.upload(*(f"P{n},Pen,1" for n in range(250)))
+        first = ActiveJob.objects.of_job(import_products).earliest("id")
+        import_products(**first.payload)
+
+        Batch(started.batch_id).cancel(reason="Suspected of fraud.")
+        run_jobs()
+
+        page = self.client.get(started.get_absolute_url()).text
+        for shown in (page, mail.outbox[0].subject + mail.outbox[0].body):
+            self.assertIn("100 of 250 rows imported", shown)
+            self.assertIn("Lines 102 to 251: Not imported", shown)
+            self.assertNotIn("fraud", shown)
+
+    def test_the_outcome_outlasts_the_job_history(self):
+        started = self.upload("INK,Ink,6", "PEN,Pen,")
+        run_jobs()
+
+        Import.objects.update(batch_id=started.batch_id + 1)
+
+        page = self.client.get(started.get_absolute_url())
+        self.assertContains(page, "1 of 2 rows imported")
+        self.assertContains(page, "Line 3, price")
+
+    def test_the_form_rejects_a_file_with_shifted_cells(self):
+        file = SimpleUploadedFile("pots.csv", b"sku,name,price\nPOT,Pot,1,249.90")
+
+        response = self.client.post("/merchants/inks/import/", {"file": file})
+
+        self.assertContains(response, "Line 2", status_code=400)
+        assert_not_enqueued(import_products)
+
+
+@override_settings(SHOP_EXPORT_DURATION=timedelta(0))
+class ExportTests(ShopTestCase):
+    """An export has a progress bar, and can be cancelled and downloaded."""
+
+    url = "/merchants/inks/export/"
+
+    def test_a_double_click_starts_one_export_to_download(self):
+        order = self.order()
+        for _double_click in range(2):
+            self.assertContains(self.client.post(f"{self.url}start/", follow=True), "<progress")
+        self.assertEqual(len(enqueued(export_orders)), 1)
+        self.assertEqual(self.client.get(f"{self.url}download/").status_code, 404)
+
+        run_jobs()
+
+        self.assertContains(self.client.get(self.url), "Download")
+        file = self.client.get(f"{self.url}download/").content.decode("utf-8-sig")
+        self.assertEqual(file, f"order,sku,quantity,price\r\n{order.pk},INK,2,5.00\r\n")
+        self.assertEqual(self.client_class().get(f"{self.url}download/").status_code, 404)
+
+    def test_a_sku_is_never_a_formula(self):
+        self.order()
+        Product.objects.update(sku="=1+1")
+        self.client.post(f"{self.url}start/")
+
+        run_jobs()
+
+        self.assertContains(self.client.get(f"{self.url}download/"), ",'=1+1,")
+
+    def test_a_merchant_can_cancel(self):
+        self.client.post(f"{self.url}start/")
+
+        self.client.post(f"{self.url}cancel/")
+
+        self.assertEqual(CompletedJob.objects.of_job(export_orders).get().status, "cancelled")
+
+    def test_a_merchant_does_not_read_why_an_operator_cancelled(self):
+        self.client.post(f"{self.url}start/")
+
+        export_orders.using(tenant=self.merchant.pk).find(merchant_id=self.merchant.pk).cancel(
+            reason="Suspected of fraud."
+        )
+
+        self.assertContains(self.client.get(self.url), "Cancelled")
+        self.assertNotContains(self.client.get(self.url), "fraud")
+
+
 @override_settings(SHOP_EXPORT_DURATION=timedelta(0))
 class PageTests(ShopTestCase):
     """Views enqueue jobs and show their status."""
 
-    def test_an_export_shows_progress_then_its_result_and_is_emailed_by_a_task(self):
-        self.order()
-        self.assertContains(self.client.post("/merchants/inks/export/", follow=True), "<progress")
+    def test_a_customer_does_not_read_why_an_operator_cancelled(self):
+        order = self.order()
 
-        run_jobs()
-        self.assertContains(self.client.get("/export/"), "It has 1 line.")
+        get_job(order.shipment_job).cancel(reason="Suspected of fraud.")
 
-        self.client.post("/export/")
-        run_jobs()
-        self.assertIn("Export for Inks", self.subjects())
+        for url in ("/", order.get_absolute_url()):
+            self.assertContains(self.client.get(url), 'class="state cancelled"')
+            self.assertNotContains(self.client.get(url), "fraud")
 
-    def test_an_import_shows_a_progress_bar(self):
-        started = start_import(self.merchant, read_products(b"sku,name,price\nINK,Ink,6"))
+    def test_a_newsletter_has_a_page_once_it_is_requested(self):
+        self.assertEqual(self.client.get("/newsletter/").status_code, 404)
 
-        self.assertContains(self.client.get(started.get_absolute_url()), "<progress")
+        page = self.client.post("/merchants/inks/newsletter/", follow=True)
+
+        self.assertContains(page, "<pgjobs-output")
 
     def test_an_order_shows_that_its_receipt_is_dead(self):
         order = self.order()
@@ -247,18 +344,11 @@ class PageTests(ShopTestCase):
         self.addCleanup(translation.deactivate)
 
         headers = {"X-Request-ID": "r1", "Accept-Language": "de"}
-        self.client.post("/merchants/inks/export/", headers=headers)
+        self.client.post("/merchants/inks/export/start/", headers=headers)
 
         assert_enqueued(export_orders.using(meta={"user": user.pk, "request_id": "r1"}))
         (run,) = run_jobs()
         self.assertEqual(run.job.meta["language"], "de")
-
-    def test_a_celery_style_call_enqueues_a_job(self):
-        order = self.order()
-
-        self.client.post(f"/orders/{order.pk}/track/")
-
-        assert_enqueued(track_parcel.using(delay=timedelta(minutes=1)), order_id=order.pk)
 
 
 class RefundTests(ShopTestCase):
@@ -273,8 +363,8 @@ class RefundTests(ShopTestCase):
         self.refund = Refund.objects.get()
         self.client.force_login(User.objects.create_superuser("bea"))
 
-    def decide(self, button: str) -> int:
-        return self.client.post(self.refund.get_absolute_url(), {button: ""}).status_code
+    def decide(self, decision: str) -> int:
+        return self.client.post(self.refund.get_absolute_url(), {"decision": decision}).status_code
 
     def outcome(self) -> tuple[str, int]:
         refund = Refund.objects.get()
@@ -283,8 +373,10 @@ class RefundTests(ShopTestCase):
     def test_an_approved_refund_is_paid(self):
         run_jobs(replay_steps=True)
         self.assertContains(self.client.get(self.refund.get_absolute_url()), "Approve")
+        self.assertIn(f"http://testserver/refunds/{self.refund.pk}/", mail.outbox[0].body)
 
-        self.decide("approve")
+        self.decide("yes")
+        self.assertContains(self.client.get(self.refund.get_absolute_url()), "Approved by bea")
         run_jobs(replay_steps=True)
 
         self.assertEqual(self.outcome(), ("paid", 10))
@@ -293,8 +385,8 @@ class RefundTests(ShopTestCase):
         )
 
     def test_the_first_decision_counts_even_before_the_job_has_started(self):
-        self.decide("reject")
-        self.decide("approve")
+        self.decide("no")
+        self.decide("yes")
         run_jobs(replay_steps=True)
 
         self.assertEqual(self.outcome(), ("rejected", 0))
@@ -304,13 +396,13 @@ class RefundTests(ShopTestCase):
 
         advance(timedelta(days=3, minutes=1))
         run_jobs(replay_steps=True)
-        self.decide("approve")
+        self.decide("yes")
 
         self.assertEqual(self.outcome(), ("expired", 0))
 
     def test_a_retry_does_not_pay_again(self):
         run_jobs(replay_steps=True)
-        self.decide("approve")
+        self.decide("yes")
         with patch.object(EmailMessage, "send", side_effect=ConnectionError):
             run_jobs(raise_errors=False)
 
@@ -320,16 +412,47 @@ class RefundTests(ShopTestCase):
         self.assertEqual(self.outcome(), ("paid", 10))
         self.assertIn(f"{self.refund}: paid", self.subjects())
 
+    def test_clones_of_the_job_do_not_pay_again(self):
+        (arguments,) = enqueued(refund_order)
+        early_clone = refund_order.enqueue(**arguments)
+        run_jobs(replay_steps=True)
+        mail.outbox.clear()
+
+        self.decide("yes")
+        early_clone.send("decision", "yes")
+        run_jobs(replay_steps=True)
+        refund_order.enqueue(**arguments).send("decision", "yes")
+        run_jobs(replay_steps=True)
+
+        self.assertEqual(self.outcome(), ("paid", 10))
+        self.assertEqual(self.subjects(), [f"{self.refund}: paid"])
+
+    def test_a_mistyped_message_settles_nothing(self):
+        get_job(self.refund.job_id).send("decision", "yse")
+
+        run_jobs(raise_errors=False)
+
+        self.assertEqual(self.outcome(), ("requested", 0))
+        self.assertEqual(Refund.objects.get().state, "stopped")
+
     def test_a_decision_needs_a_permission(self):
         self.client.force_login(User.objects.create_user("ann"))
 
-        self.decide("approve")
+        self.decide("yes")
         run_jobs()
 
         self.assertEqual(self.outcome(), ("requested", 0))
 
-    def test_a_decision_about_a_cancelled_job_is_not_saved(self):
+    def test_a_refund_is_stopped_until_its_cancelled_job_is_retried(self):
         get_job(self.refund.job_id).cancel()
 
-        self.assertEqual(self.decide("approve"), 409)
-        self.assertEqual(Refund.objects.get().decided_by, "")
+        self.assertContains(self.client.get(self.refund.order.get_absolute_url()), ">stopped<")
+        self.assertNotContains(self.client.get(self.refund.get_absolute_url()), "Approve")
+        self.assertEqual(self.decide("yes"), 409)
+        self.assertEqual(Refund.objects.get().decision, "")
+
+        redrive(self.refund.job_id)
+        self.decide("yes")
+        run_jobs(replay_steps=True)
+
+        self.assertEqual(self.outcome(), ("paid", 10))

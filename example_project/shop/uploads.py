@@ -2,40 +2,67 @@
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import re
 from collections.abc import Iterator
+from typing import Any, Final, TypedDict
 
+from charset_normalizer import from_bytes
+from django import forms
 from django.core.exceptions import ValidationError
 
-#: The required columns, and the longest cell in each. The limits keep a job's arguments small.
-COLUMNS = {"sku": 20, "name": 100, "price": 20}
+#: The required columns, and the field that validates each.
+COLUMNS: Final[dict[str, forms.Field]] = {
+    "sku": forms.CharField(max_length=20),
+    "name": forms.CharField(max_length=100),
+    "price": forms.DecimalField(min_value=0, max_digits=8, decimal_places=2),
+}
+
+#: With more candidates, short Windows-1252 files are often misread.
+ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
 
 
-def read_products(content: bytes) -> list[dict[str, str]]:
+class Row(TypedDict):
+    """A row of the file. ``sku_line`` is the first line that has its SKU."""
+
+    line: int
+    sku_line: int
+    cells: dict[str, str]
+
+
+def read_products(content: bytes) -> list[Row]:
     """Return the required cells of each row. The import's jobs validate their values."""
-    products: dict[str | int, dict[str, str]] = {}
-    for number, row in _read_rows(_decode(content)):
-        product = {name: " ".join(row.get(name, "").split()) for name in COLUMNS}
-        if any(len(product[name]) > longest for name, longest in COLUMNS.items()):
-            raise ValidationError(f"Line {number} has a cell that is too long.")
-        if product["sku"] in products:
-            raise ValidationError(f"Line {number} repeats the SKU {product['sku']}.")
-        products[product["sku"] or number] = product | {"price": _plain(product["price"])}
-    if not products:
-        raise ValidationError("The file has no products.")
-    return list(products.values())
-
-
-def _decode(content: bytes) -> str:
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
-    # Older encodings can't be told apart, so a guess could garble names.
-    if "\ufffd" in text or "\0" in text:
+    text = from_bytes(content, cp_isolation=ENCODINGS).best()
+    if text is None or "\0" in str(text):
         raise ValidationError('Save the file as "CSV UTF-8".')
-    return text
+    rows = []
+    sku_lines: dict[str, int] = {}
+    for line, found in _read_rows(str(text)):
+        cells = {name: " ".join(found.get(name, "").split()) for name in COLUMNS}
+        cells["price"] = _plain(cells["price"])
+        rows.append(Row(line=line, sku_line=sku_lines.setdefault(cells["sku"], line), cells=cells))
+    if not rows:
+        raise ValidationError("The file has no products.")
+    return rows
+
+
+def clean_row(row: Row) -> dict[str, Any]:
+    """Return a row's values, or raise an error that names its line and each invalid column."""
+    values = {}
+    errors = {}
+    for column, field in COLUMNS.items():
+        try:
+            values[column] = field.clean(row["cells"][column])
+        except ValidationError as error:
+            errors[column] = " ".join(error.messages)
+    if row["sku_line"] != row["line"]:
+        errors.setdefault("sku", f"Line {row['sku_line']} has the same SKU.")
+    if errors:
+        raise ValidationError(
+            [f"Line {row['line']}, {column}: {error}" for column, error in errors.items()]
+        )
+    return values
 
 
 def _read_rows(text: str) -> Iterator[tuple[int, dict[str, str]]]:

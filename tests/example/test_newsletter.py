@@ -36,7 +36,7 @@ def test_the_page_shows_the_text_once(chromium, database, monkeypatch):
         monkeypatch.setenv("SHOP_LLM_URL", url)
         connection.execute("INSERT INTO shop_merchant (slug, name, email) VALUES ('a', 'A', '')")
         page.goto(site)
-        page.get_by_role("button", name="Write a newsletter").click()
+        page.get_by_role("button", name="Draft a newsletter").click()
         with command("pgjobs_worker") as worker:
             expect_text_before("full")
             page.reload()

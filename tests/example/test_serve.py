@@ -56,7 +56,7 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     browser = Browser(site)
 
     form = {"name": "Zoë", "email": "zoe@post.example", "city": "Köln", "country": "DE"}
-    order = browser.post("/merchants/nandu/", {**form, "NA-QUIJ": "2"})
+    order = browser.post("/merchants/nandu/", {**form, "sku-NA-QUIJ": "2"})
 
     mail = Path(logs, "mail.log")
     wait_for(lambda: mail.exists() and "to zoe@post.example: Your order" in mail.read_text())
@@ -86,9 +86,10 @@ def test_an_import_shows_its_progress_and_sends_one_email(shop, database):
         page = urlsplit(browser.upload("/merchants/nandu/import/", "file", text)).path
         wait_for(lambda: '<progress max="100" value="98"' in browser.get(page))
 
-    wait_for(lambda: mail.exists() and "finished with 5 errors" in mail.read_text())
-    assert "50 of 50 parts, 5 errors" in browser.get(page)
-    assert mail.read_text().count("finished with 5 errors") == 1
+    summary = "4,995 of 5,000 rows imported"
+    wait_for(lambda: mail.exists() and summary in mail.read_text())
+    assert summary in browser.get(page)
+    assert mail.read_text().count(summary) == 1
 
 
 def test_the_statistics_count_the_jobs_that_the_history_has(shop, database):

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 from django.core.exceptions import ValidationError
 
-from example_project.shop.uploads import read_products
+from example_project.shop.uploads import clean_row, read_products
 
+DATA = Path(__file__).resolve().parents[2] / "example_project" / "data"
 CLEAN = "sku,name,price\nTEA-1,Grüner Tee,4.50\nPOT,Pot,1249.90\n"
 PRODUCTS = [
     {"sku": "TEA-1", "name": "Grüner Tee", "price": "4.50"},
     {"sku": "POT", "name": "Pot", "price": "1249.90"},
 ]
+
+
+def read_cells(content):
+    return [row["cells"] for row in read_products(content)]
 
 
 @pytest.mark.parametrize(
@@ -35,22 +42,40 @@ PRODUCTS = [
     ],
     ids=lambda text: text[:100],
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
 def test_ordinary_files_give_the_same_products(text, encoding):
-    assert read_products(text.encode(encoding)) == PRODUCTS
+    assert read_cells(text.encode(encoding)) == PRODUCTS
+
+
+@pytest.mark.parametrize("name", ["products.csv", "products-windows-1252.csv"])
+def test_the_sample_files_have_the_same_products(name):
+    rows = read_products((DATA / name).read_bytes())
+
+    assert [(values["name"], str(values["price"])) for values in map(clean_row, rows)] == [
+        ("Grüner Tee", "4.50"),
+        ("Thé à la menthe", "5.20"),
+        ("Cup, 0.2 l", "12.00"),
+        ("Ann’s teapot – large", "1249.90"),
+        ("Gift card 20 €", "20.00"),
+    ]
+
+
+@pytest.mark.parametrize("name", ["抹茶", "Żółta herbata", "Чай", "🍵" * 20, "½ × ¾″"])
+def test_utf_8_is_not_mistaken_for_windows_1252(name):
+    (cells,) = read_cells(f"sku,name,price\nTEA,{name},1".encode())
+
+    assert cells["name"] == name
 
 
 @pytest.mark.parametrize(
     ("content", "named"),
     [
-        (CLEAN.encode("cp1252"), "UTF-8"),
+        (bytes(range(256)), "UTF-8"),
         (CLEAN.encode() + b"A,\0,1", "UTF-8"),
         (CLEAN.replace("1249", "1,249").encode(), "Line 3"),
         (b"sku,name,price\nTEA,Tea,4,50", "Line 2"),
         (b"sku,name,price,\nTEA,Tea,4,50", "Line 2"),
         (b"sku,name,price,notes\nA,A,1,\nTEA,Tea,4,50,", "Line 3"),
-        (CLEAN.encode() + b"TEA-1 ,Tea,5", "TEA-1"),
-        (CLEAN.encode() + b"A," + b"x" * 70_000 + b",1", "Line 4"),
         (CLEAN.encode() + b'A,"Open,1\nB,B,2', "Line 5"),
         (b"sku,name\nTEA,Tea", "price"),
         (b"sku,name,price,price\nTEA,Tea,4,5", "once"),
@@ -64,6 +89,7 @@ def test_a_doubtful_file_is_rejected(content, named):
 
 
 def test_an_ambiguous_price_is_left_for_the_job_to_report():
-    (product,) = read_products(b"sku;name;price\nPOT;Pot;1,249")
+    (row,) = read_products(b"sku;name;price\nPOT;Pot;1,249")
 
-    assert product["price"] == "1,249"
+    with pytest.raises(ValidationError, match="Line 2, price"):
+        clean_row(row)
