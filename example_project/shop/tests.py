@@ -18,7 +18,7 @@ from django.utils import translation
 
 from django_pgjobs import Batch, get_job
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.operations import redrive
+from django_pgjobs.operations import redrive, redrive_from_step
 from django_pgjobs.testing import (
     advance,
     assert_enqueued,
@@ -434,6 +434,12 @@ class RefundTests(ShopTestCase):
 
         self.assertEqual(self.outcome(), ("requested", 0))
         self.assertEqual(Refund.objects.get().state, "stopped")
+
+        redrive_from_step(self.refund.job_id, "decision")
+        self.decide("yes")
+        run_jobs(replay_steps=True)
+
+        self.assertEqual(self.outcome(), ("paid", 10))
 
     def test_a_decision_needs_a_permission(self):
         self.client.force_login(User.objects.create_user("ann"))
