@@ -249,6 +249,7 @@ def preview_bulk_action(
 
     ``action`` defaults to ``"cancel"`` for unfinished jobs, and to ``"redrive"`` for the others.
     """
+    matching = check_filter(matching)
     name = action or bulk.default_action(matching)
     return bulk.preview(user, matching, name, **read_bulk_options(name, matching, at, queue, job))
 
@@ -269,6 +270,7 @@ def start_bulk_action(
     ``at`` is the new time for ``"reschedule"``, and defaults to now. ``"move"`` takes a new
     ``queue``, a new ``job`` name, or both.
     """
+    matching = check_filter(matching)
     options = read_bulk_options(action, matching, at, queue, job)
     require_selection(matching)
     ask = partial(bulk.ask, reason=reason, options=options, pace=pace, request_id=uuid4().hex)

@@ -33,7 +33,7 @@ def test_a_tenant_is_paused_and_resumed_from_its_page(admin_client):
     )
 
     assert "This tenant is paused." in page.text
-    assert "It resumes automatically" in page.text
+    assert "The pause ends automatically" in page.text
     (hold,) = admin_client.get("/admin/django_pgjobs/").context["holds"]
     assert (hold.actor, hold.reason) == ("admin", "Unpaid.")
     page = admin_client.post(buttons(admin_client)["Resume…"], follow=True)
