@@ -2,26 +2,27 @@
 
 Django has no status for a cancellation, so a cancelled task is ``FAILED``. Django logs that as an
 error, which its default logging mails to ``ADMINS``. The record of any failure also has the
-exception, which may quote an encrypted argument.
+exception, which may quote an encrypted argument, or be huge.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import partial
 from typing import Final
 
-from ..definitions.attempts.error_masks import ErrorMask
+from ..definitions.attempts.error_masks import ErrorMask, loggable
 from ..outcomes import Cancel
 from ..sentry.marks import IS_REPORTED
 
 #: The id of the cancelled task whose ``task_finished`` is being sent.
 _cancelled_id: Final = ContextVar[str | None]("pgjobs_cancelled_task", default=None)
 
-#: The mask of the task with encrypted arguments whose ``task_finished`` is being sent.
-_mask: Final = ContextVar[ErrorMask | None]("pgjobs_task_mask", default=None)
+#: Returns the exception to log for an error, while ``task_finished`` is sent for a task of ours.
+_loggable: Final = ContextVar[Callable[[BaseException], BaseException]]("pgjobs_task_error")
 
 
 @contextmanager
@@ -36,19 +37,19 @@ def logged_as_cancelled(result_id: str) -> Iterator[None]:
 
 @contextmanager
 def logged_with_mask(mask: ErrorMask | None) -> Iterator[None]:
-    """Mask the error in Django's log record about a task's end."""
-    token = _mask.set(mask)
+    """Mask and shorten the error in Django's log record about a task's end."""
+    token = _loggable.set(partial(loggable, mask=mask))
     try:
         yield
     finally:
-        _mask.reset(token)
+        _loggable.reset(token)
 
 
 def _mask_error(record: logging.LogRecord) -> bool:
-    """A log filter: replace an exception that quotes an encrypted argument. Pass all records."""
-    mask = _mask.get()
+    """A log filter: replace an exception that must not be printed whole. Pass all records."""
     error = record.exc_info[1] if record.exc_info else None
-    if mask is not None and error is not None and (masked := mask.loggable(error)) is not error:
+    convert = _loggable.get(None)
+    if convert and error is not None and (masked := convert(error)) is not error:
         record.exc_info = (type(masked), masked, None)
         # Sentry gets the original from the worker, and can't tell that this one is a duplicate.
         setattr(record, IS_REPORTED, True)

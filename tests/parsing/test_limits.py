@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import itertools
+from math import log10
 from pathlib import Path
 from threading import Event
 
 import pytest
+from django.core.management import CommandError, call_command
 
-from django_pgjobs import enqueue, enqueue_batch
+from django_pgjobs import enqueue, enqueue_batch, parsing, preview_schedule
+from django_pgjobs.administration.operations import reasons
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
-from django_pgjobs.definitions.arguments import payloads
+from django_pgjobs.definitions.arguments import codec, payloads
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
 from django_pgjobs.definitions.attempts import cursors, errors, logs, output, progress
 from django_pgjobs.definitions.gates import breakers, limits
-from django_pgjobs.definitions.schedules import declaration
+from django_pgjobs.definitions.schedules import declaration, expressions, previews
 from django_pgjobs.definitions.steps import journal, waits
 from django_pgjobs.definitions.validation import CHUNK_SIZES, MAX_NAME_BYTES, PRIORITIES
-from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
+from django_pgjobs.exceptions import EnqueueError, InvalidOption, InvalidSchedule, PayloadTooLarge
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
 from django_pgjobs.store.steps import MAX_UNREAD
+from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.runs import MOST_RUNS
 from django_pgjobs.worker.attempts import build_context
 from django_pgjobs.worker.options import MAX_WEIGHT
@@ -49,6 +53,30 @@ def test_the_name_of_a_batch_is_bounded(db):
         enqueue_batch([], name="x" * (MAX_BATCH_NAME_BYTES + 1))
 
     assert enqueue_batch([], name="x" * MAX_BATCH_NAME_BYTES).id
+
+
+def test_a_preview_is_bounded(db):
+    with pytest.raises(InvalidSchedule, match="10,000"):
+        preview_schedule("@every 1h", count=previews.MAX_COUNT + 1)
+    with pytest.raises(CommandError, match="10,000"):
+        call_command("pgjobs_schedules", next=previews.MAX_COUNT + 1)
+
+    assert len(preview_schedule("@every 1h", count=previews.MAX_COUNT)) == previews.MAX_COUNT
+
+
+@pytest.mark.parametrize("is_huge", [False, True])
+def test_only_a_huge_error_is_shortened_in_the_log(db, declare, caplog, is_huge):
+    @declare
+    def parse():
+        raise ValueError(f"start {HUGE if is_huge else HUGE[:20_000]} end")
+
+    parse.enqueue()
+    run_jobs(raise_errors=False)
+
+    (record,) = [record for record in caplog.records if record.exc_info]
+    assert (record.exc_info[0] is ValueError) != is_huge
+    assert len(caplog.text) < errors.MAX_TRACEBACK + 1000
+    assert all(part in caplog.text for part in ("in parse", "ValueError: start", "x end"))
 
 
 def test_a_cursor_is_bounded_and_the_setting_raises_the_bound(connection, settings):
@@ -94,6 +122,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Arguments in a storage": f"{defaults.max_stored_payload_bytes // 2**20} MB",
         "Meta": f"{defaults.max_payload_bytes // 2**10} kB",
         "Nesting of lists and dicts": f"{MAX_DEPTH} levels",
+        "Digits of an integer": f"{int(codec._MAX_INT_BITS * log10(2)) // 1000 * 1000:,}",
         "Tags of a job": f"{MAX_TAGS:,}",
         "Tag, idempotency key, group": f"{MAX_KEY_BYTES} bytes",
         "Jobs that a job waits for": f"{MAX_PARENTS:,}",
@@ -123,6 +152,10 @@ def test_the_page_has_the_figures_of_the_code():
         "Jobs in a chunk": f"{CHUNK_SIZES[0]} to {CHUNK_SIZES[-1]}",
         "Period of a breaker or retry budget": f"{breakers.LONGEST_PERIOD.seconds // 60} minutes",
         "Missed runs to catch up on": f"{declaration.MAX_CATCH_UP_LIMIT:,}",
+        "Cron expression": f"{expressions._MAX_LENGTH} characters",
+        "Times in a schedule's preview": f"{previews.MAX_COUNT:,}",
+        "Duration as text": f"{parsing.errors._MAX_TEXT} characters",
+        "Reason for an operator's action": f"{reasons._REASON_BYTES:,} bytes",
         "Jitter": f"{declaration.LONGEST_JITTER.total_seconds() / 3600:.0f} hours",
         "Weight of a queue": f"{MAX_WEIGHT:,}",
         "Shards": f"{MAX_SHARDS}",

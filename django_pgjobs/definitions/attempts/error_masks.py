@@ -27,7 +27,7 @@ from ..arguments.files import FILE_MARK, referenced_files
 from ..arguments.protection import names_to_encrypt
 from ..definition import JobDefinition
 from .context import JobContext
-from .errors import MAX_TRACEBACK, format_traceback, storable
+from .errors import MAX_TRACEBACK, storable, whole_traceback
 
 #: Shorter values would match status codes and ordinary words.
 _SHORTEST: Final = 4
@@ -40,9 +40,9 @@ _FRAME: Final = re.compile(r'^([ |]*File ".*", line \d+.*)$', re.MULTILINE)
 
 
 class MaskedError(Exception):
-    """Is logged in place of an error that quotes an encrypted argument.
+    """Is logged in place of an error that quotes an encrypted argument, or is too long.
 
-    Its message is the masked traceback of that error. It is never raised.
+    Its message is the masked and shortened traceback of that error. It is never raised.
     """
 
 
@@ -69,12 +69,6 @@ class ErrorMask:
             self._masked[text] = self._replace_values(text)
         masked = self._masked[text]
         return text if masked == text else storable(masked, limit)
-
-    def loggable(self, error: BaseException) -> BaseException:
-        """Return the error, or a ``MaskedError`` if a log handler would print a value from it."""
-        text = format_traceback(error)
-        masked = self.apply(text, MAX_TRACEBACK)
-        return error if masked == text else MaskedError(f"\n{masked.rstrip()}")
 
     def _replace_values(self, text: str) -> str:
         # A large argument has too many values to search the text for each.
@@ -111,6 +105,16 @@ def prepare_mask(
                     mask = mask or ErrorMask()
                     mask.add(arguments)
     _masks.update({context: mask for _job, context in call})
+
+
+def loggable(error: BaseException, mask: ErrorMask | None) -> BaseException:
+    """Return the error, or a ``MaskedError`` if a log handler would print too much of it."""
+    whole = whole_traceback(error)
+    text = storable(whole, MAX_TRACEBACK)
+    masked = text if mask is None else mask.apply(text, MAX_TRACEBACK)
+    if masked == text and len(whole) <= MAX_TRACEBACK:
+        return error
+    return MaskedError(f"\n{masked.rstrip()}")
 
 
 def is_mask_prepared(context: JobContext) -> bool:

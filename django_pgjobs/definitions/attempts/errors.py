@@ -96,13 +96,17 @@ def error_message_text(error: BaseException) -> str:
 
 
 def format_traceback(error: BaseException) -> str:
-    """Return an exception's traceback, without the values of local variables."""
+    """Return an exception's traceback, shortened, without the values of local variables."""
+    return storable(whole_traceback(error), MAX_TRACEBACK)
+
+
+def whole_traceback(error: BaseException) -> str:
+    """Return an exception's traceback, as a log handler would print it. Never raises."""
     try:
-        text = "".join(traceback.format_exception(error))
+        return "".join(traceback.format_exception(error))
     except BaseException as failure:
         frames = "".join(traceback.format_tb(error.__traceback__))
-        text = f"{frames}{class_path(error)} (formatting it raised {type(failure).__name__})"
-    return storable(text, MAX_TRACEBACK)
+        return f"{frames}{class_path(error)} (formatting it raised {type(failure).__name__})"
 
 
 def fingerprint_error(error: BaseException, job_name: str = "") -> str:

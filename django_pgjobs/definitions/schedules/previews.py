@@ -5,13 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, tzinfo
 from itertools import islice
+from typing import Final
 
 from django.conf import settings
 
+from ...exceptions import InvalidSchedule
+from ...parsing import short_repr
 from ...translation import gettext as _
 from .dates import read_date, read_schedule_times
 from .mistakes import find_mistakes
 from .timetables import CronTimetable, Slot, Timetable, read_timing
+
+MAX_COUNT: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +49,7 @@ def preview(
         expression: five fields, six with seconds last, a shortcut such as ``@daily``, or an
             interval such as ``@every 90m``.
         timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
-        count: how many times to return.
+        count: how many times to return, at most 10,000.
         after: an aware datetime to start from. Defaults to now.
         start_at: leave out earlier times. A naive datetime is in ``timezone``.
         end_at: leave out later times, so that there may be fewer than ``count``.
@@ -52,6 +57,8 @@ def preview(
     Raises:
         InvalidSchedule: a value is invalid, or the expression is never due.
     """
+    if not (isinstance(count, int) and 0 <= count <= MAX_COUNT):
+        raise InvalidSchedule(f"A preview has 0 to {MAX_COUNT:,} times, not {short_repr(count)}.")
     normalized, zone = read_timing(expression, timezone)
     dates = read_date("start_at", start_at, zone), read_date("end_at", end_at, zone)
     times = read_schedule_times(normalized, zone or settings.TIME_ZONE, *dates)

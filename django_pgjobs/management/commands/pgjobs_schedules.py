@@ -6,7 +6,7 @@ text output is formatted from it.
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
+from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ from ...administration.operations.schedules import pause_schedule, resume_schedu
 from ...definitions.registry import registry
 from ...definitions.schedules.dates import in_utc, read_date, warn_of_past_end
 from ...definitions.schedules.mistakes import find_mistakes
-from ...definitions.schedules.previews import preview
+from ...definitions.schedules.previews import MAX_COUNT, preview
 from ...definitions.schedules.timetables import read_timing
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
@@ -35,7 +35,7 @@ from ...observability.tenant_names import format_tenant
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
 from ...shards import ask_each
-from ..arguments import Tenants, add_reason_option, positive, tenant
+from ..arguments import Tenants, add_reason_option, integer, tenant
 from ..interaction import add_no_input_option, shell_user
 from ..job_selection import check_tenant_keyword
 from ..shard_command import ShardCommand, chosen_shards
@@ -59,7 +59,7 @@ class Command(ShardCommand):
             "--tenant", action=Tenants, type=tenant, help="Only these tenants' schedules."
         )
         parser.add_argument(
-            "--next", type=_zero_or_positive, default=1, help="How many upcoming times to show."
+            "--next", type=_count_of_times, default=1, help="How many upcoming times to show."
         )
         parser.add_argument("--timezone", help="For --cron. Defaults to TIME_ZONE.")
         parser.add_argument("--start-at", help="For --cron: leave out earlier times.")
@@ -215,8 +215,11 @@ def _with_full_names(options: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _zero_or_positive(text: str) -> int:
-    return 0 if text == "0" else positive(text)
+def _count_of_times(text: str) -> int:
+    count = integer(text)
+    if not 0 <= count <= MAX_COUNT:
+        raise ArgumentTypeError(f"must be an integer from 0 to {MAX_COUNT:,}, not {text!r}")
+    return count
 
 
 def _resolve_names(texts: list[str], known_names: set[str]) -> list[str]:

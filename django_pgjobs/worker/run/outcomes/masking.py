@@ -8,6 +8,7 @@ from ....definitions.attempts.error_masks import (
     ErrorMask,
     find_mask,
     is_mask_prepared,
+    loggable,
     prepare_mask,
 )
 from ....definitions.attempts.errors import MAX_MESSAGE, MAX_TRACEBACK
@@ -36,8 +37,7 @@ def mask_message(attempt: Attempt, message: str) -> str:
 
 def loggable_error(attempt: Attempt, error: BaseException) -> BaseException:
     """Return the exception to pass to a logger as ``exc_info``."""
-    mask = _mask_of(attempt)
-    return error if mask is None else mask.loggable(error)
+    return loggable(error, _mask_of(attempt))
 
 
 def _mask_of(attempt: Attempt) -> ErrorMask | None:
