@@ -98,6 +98,8 @@ ALTER TABLE tenant_config
     ADD COLUMN cap_after_pause integer,
     ADD CONSTRAINT tenant_config_cap_after_pause CHECK (cap_after_pause > 0);
 
+CREATE INDEX tenant_config_pause_ends ON tenant_config (paused_until) WHERE paused_until IS NOT NULL;
+
 -- Trigger: keeps a tenant's cap when any writer pauses it with a cap of 0, and forgets the pause when that cap is lifted.
 CREATE FUNCTION pgjobs_tenant_edited() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN

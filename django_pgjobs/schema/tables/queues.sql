@@ -70,6 +70,8 @@ CREATE TABLE tenant_config (
     CONSTRAINT tenant_config_max_enqueue_per_minute CHECK (max_enqueue_per_minute >= 0)
 );
 
+CREATE INDEX tenant_config_pause_ends ON tenant_config (paused_until) WHERE paused_until IS NOT NULL;
+
 CREATE TRIGGER tenant_config_edited BEFORE UPDATE ON tenant_config
     FOR EACH ROW WHEN (NEW.max_concurrent_jobs IS DISTINCT FROM 0 OR OLD.max_concurrent_jobs IS DISTINCT FROM 0)
     EXECUTE FUNCTION pgjobs_tenant_edited();
