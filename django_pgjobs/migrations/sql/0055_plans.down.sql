@@ -2,7 +2,7 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_find_maintenance_work_54ac1231;
+DROP FUNCTION pgjobs_plan_find_maintenance_work_41553787;
 
 DROP FUNCTION pgjobs_plan_complete_jobs_24f453df;
 

@@ -223,7 +223,7 @@ RETURNING id,
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_find_maintenance_work_54ac1231()
+CREATE FUNCTION pgjobs_plan_find_maintenance_work_41553787()
 RETURNS TABLE ("service" text, "has_work" boolean, "mark" text)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -274,6 +274,7 @@ FROM pending, facts, LATERAL (VALUES
         AND jobs_active.locked_at IS NOT NULL ORDER BY epoch LIMIT 1), NULL),
     ('pauses', facts.is_queue_resuming
         OR EXISTS (SELECT FROM pgjobs_job_pauses AS pause WHERE pause.paused_until <= statement_timestamp())
+        OR EXISTS (SELECT FROM tenant_config WHERE tenant_config.paused_until <= statement_timestamp())
         OR EXISTS (SELECT held.gate
         FROM (WITH RECURSIVE lines AS (
             SELECT 'job-pause ' COLLATE "C" AS gate
