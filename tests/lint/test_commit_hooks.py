@@ -17,7 +17,7 @@ PACKAGE = Path(__file__).parents[2] / "django_pgjobs"
 #: Each function that registers a hook, and what happens if that hook never runs.
 HOOKS = {
     "administration/operations/cancellations.py: send_cancelled": "The signal isn't sent.",
-    "administration/operations/erasure.py: _delete_files": "A second erasure deletes the files.",
+    "administration/operations/erasure.py: delete_files_of": "A second erasure deletes the files.",
     "administration/operations/force_stops.py: force_stop": (
         "The job is stopped, but this process doesn't end its handler's sessions."
     ),

@@ -46,6 +46,16 @@ def test_a_file_that_came_through_another_route_is_deleted(enqueue):
     assert CompletedJob.objects.get().meta is None
 
 
+def test_a_tenants_erasure_deletes_only_its_files(enqueue):
+    own = enqueue()
+    ActiveJob.objects.update(tenant_id=7)
+    other = enqueue()
+
+    answer("pgjobs_erase", tenant=7)
+
+    assert (own.exists(), other.exists()) == (False, True)
+
+
 def test_a_route_is_recognized_after_a_restart_by_a_newer_file(enqueue):
     old, new = enqueue(route="0", server="0"), enqueue("bob", route="0")
 

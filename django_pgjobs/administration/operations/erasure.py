@@ -42,6 +42,7 @@ from ..all_shards import on_all_shards
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
+from ..privacy.task_search import TaskSearch
 from ..privacy.texts import Subject
 from ..privacy.unreached import list_unsearched_places
 from .cancellations import cancel_with_cause
@@ -186,24 +187,16 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     # Cancel before the slow search of the history, so that no matching job starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
     matching_ids, schedule_ids = search.find_all()
-    ids, erasure.running = _cancel_with_hooks(actor, matching_ids)
-    for part in batched(ids, BATCH):
-        # Report a job that has been redriven since it was cancelled: it can't be erased now.
-        erasure.running += _unfinished(part)
-        # An erased Celery task keeps an outline: the ids of the tasks that wait for it.
-        with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
-            search.tasks.erase_results(find_task_ids(part))
-            _erase_finished(actor, part, reason, erasure)
-        note_progress("Jobs erased", erasure.jobs, len(ids))
+    ids = cancel_and_erase(actor, matching_ids, search.tasks, reason, erasure)
     # Other jobs lose only their tenant's key, if that is one of the texts.
     search.tenant_keys.erase_from_jobs()
     erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
     with transaction.atomic(using=connection.alias):
-        _delete_schedules(schedule_ids, erasure)
+        delete_schedules(schedule_ids, erasure)
         _erase_outside_jobs(actor, search, reason, erasure)
     # Delete the argument files, including those that an earlier erasure has left behind.
     for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
-        erasure.kept_files += _delete_files(part, all_files=all_files)
+        erasure.kept_files += delete_files_of(part, all_files=all_files)
     erasure.unreadable = sorted(search.unreadable)
     erasure.lost_files = sorted(search.lost_files)
     erasure.undecoded = sorted(search.undecoded)
@@ -211,6 +204,22 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
     erasure.unreached = list_unsearched_places()
     return erasure
+
+
+def cancel_and_erase(
+    actor: Actor, matching_ids: list[JobId], tasks: TaskSearch, reason: str, erasure: Erasure
+) -> list[JobId]:
+    """Erase jobs and their hooks, except running ones. Add to ``erasure``, and return the ids."""
+    ids, erasure.running = _cancel_with_hooks(actor, matching_ids)
+    for part in batched(ids, BATCH):
+        # Report a job that has been redriven since it was cancelled: it can't be erased now.
+        erasure.running += _unfinished(part)
+        # An erased Celery task keeps an outline: the ids of the tasks that wait for it.
+        with transaction.atomic(using=get_connection().alias), keeping_outlines(part, tasks.texts):
+            tasks.erase_results(find_task_ids(part))
+            _erase_finished(actor, part, reason, erasure)
+        note_progress("Jobs erased", erasure.jobs, len(ids))
+    return ids
 
 
 def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Erasure) -> None:
@@ -328,7 +337,7 @@ def _prevent_result_copies(ids: list[JobId]) -> None:
         hold_cancellations(get_connection())
 
 
-def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
+def delete_files_of(ids: list[JobId], *, all_files: bool) -> list[str]:
     """Delete erased jobs' files at the commit. Return those that may be another installation's."""
     # An erased job lists its files under KEPT_FILES in its meta until they have been deleted.
     jobs = CompletedJob.objects.filter(pk__in=ids, payload={ERASED: True})
@@ -351,7 +360,7 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
     return sorted(foreign_files)
 
 
-def _delete_schedules(ids: list[int], erasure: Erasure) -> None:
+def delete_schedules(ids: list[int], erasure: Erasure) -> None:
     """Delete schedules. Those that are declared in code are only listed in ``erasure``."""
     rows = CronSchedule.objects.filter(pk__in=ids)
     declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_erase``: remove a person's data from the job tables.
+"""``manage.py pgjobs_erase``: remove a person's or a tenant's data from the job tables.
 
 Each value of ``--tag``, ``--argument`` or ``--text`` becomes a ``Person`` of its own, and a job is
 erased if it matches any of them. With ``--text -``, a list of texts is read from standard input.
@@ -23,6 +23,7 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from ...administration.operations.erasure import Erasure, Person, erase, preview
+from ...administration.operations.tenant_erasure import erase_tenant, preview_tenant
 from ...administration.privacy.blanks import find_blanks, is_blank_tag
 from ...administration.privacy.task_search import task_parameter_names
 from ...definitions.registry import registry
@@ -30,6 +31,7 @@ from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
 from ...parsing import parse_integer, parse_list
 from ...parsing.suggestions import nearest
+from ..arguments import tenant
 from ..erasure_list import ErasureList, parse_erasure_list
 from ..erasure_review import ListReview, find_lines_to_check
 from ..interaction import add_no_input_option, shell_user, showing_progress
@@ -50,8 +52,8 @@ _NOTHING_MATCHED: Final = (
 
 class Command(ShardCommand):
     help = (
-        "Erase a person's data from jobs, schedules and the audit log, and cancel their "
-        "unfinished jobs."
+        "Erase a person's or a tenant's data from jobs, schedules and the audit log, and cancel "
+        "their unfinished jobs."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -79,6 +81,12 @@ class Command(ShardCommand):
             "lines from standard input, which keeps them out of the process list.",
         )
         parser.add_argument(
+            "--tenant",
+            type=tenant,
+            help="Erase all jobs and schedules of the tenant with this id, UUID, name or key. "
+            "Can't be combined with the options above.",
+        )
+        parser.add_argument(
             "--confirm-line",
             action=Many,
             may_be_empty=True,
@@ -99,6 +107,9 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        if options["tenant"] is not None:
+            _refuse_other_selectors(options)
+            return options | {"skipped_values": ()}
         persons, blank_options = _read_persons(options)
         erasure_list = _read_list(options, may_be_empty=bool(persons))
         if erasure_list and not erasure_list.entries:
@@ -160,34 +171,36 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
-        persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
-            with showing_progress(self.stderr, "Nothing was changed."):
-                previewed = preview(*persons)
-            self._warn_of_preview(previewed)
+            count = self._preview(options)
             if options["dry_run"]:
-                self.write(
-                    {"matching": previewed.jobs}, [f"would erase: {previewed.jobs}"], options
-                )
+                self.write({"matching": count}, [f"would erase: {count}"], options)
                 return
-            self.ask(
-                f"Matching jobs and schedules: {previewed.jobs:,}. Permanently erase the data?"
-            )
+            self.ask(f"Matching jobs and schedules: {count:,}. Permanently erase the data?")
+        is_for_tenant = options["tenant"] is not None
+        keywords = {"reason": options["reason"], "all_files": options["all_files"]}
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
-            erasure = erase(
-                shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
-            )
+            if is_for_tenant:
+                erasure = erase_tenant(shell_user(), options["tenant"], **keywords)
+            else:
+                erasure = erase(shell_user(), *options["persons"], **keywords)
         result = replace(erasure, skipped_values=options["skipped_values"])
         self.write(result, _format_erasure(erasure), options)
         # Nothing matched if the result is empty, apart from what couldn't be searched.
         has_no_matches = replace(erasure, undecoded=[], unreached=[]) == Erasure()
         # At a terminal, the preview has already said so.
-        if has_no_matches and not self.is_interactive(options):
+        if has_no_matches and not (is_for_tenant or self.is_interactive(options)):
             self.warn(_NOTHING_MATCHED)
         self._warn_of_leftovers(erasure)
         self._require_complete(erasure)
 
-    def _warn_of_preview(self, previewed: Erasure) -> None:
+    def _preview(self, options: dict[str, Any]) -> int:
+        """Count the jobs and schedules to erase, and warn of what would be left."""
+        if options["tenant"] is not None:
+            previewed = preview_tenant(shell_user(), options["tenant"])
+            return previewed.jobs + previewed.schedules
+        with showing_progress(self.stderr, "Nothing was changed."):
+            previewed = preview(*options["persons"])
         # A tenant's key is the string, such as an email address, that its id stands for.
         if previewed.tenant_keys:
             self.warn(f"Jobs that would lose only their tenant's key: {previewed.tenant_keys:,}.")
@@ -196,11 +209,15 @@ class Command(ShardCommand):
             self.warn(_describe_doubts(doubts))
         elif not (previewed.jobs or previewed.tenant_keys):
             self.warn(_NOTHING_MATCHED)
+        return previewed.jobs
 
     def _warn_of_leftovers(self, result: Erasure) -> None:
         """Warn of data that may remain, but doesn't make the command fail."""
         if result.tenant_keys:
-            self.warn(f"Jobs that lost only their tenant's key: {result.tenant_keys:,}.")
+            self.warn(
+                f"Jobs that lost only their tenant's key: {result.tenant_keys:,}. To erase all of "
+                "a tenant's jobs, use --tenant."
+            )
         if result.unreached:
             self.warn(
                 f"Not searched: {', '.join(result.unreached)}. Erase the data there yourself."
@@ -240,6 +257,15 @@ class Command(ShardCommand):
             )
         if doubts := result.uncertain + result.uncertain_records:
             raise CommandError(_describe_doubts(doubts))
+
+
+def _refuse_other_selectors(options: dict[str, Any]) -> None:
+    for name in ("tag", "argument", "text", "confirm_line"):
+        if options[name]:
+            raise CommandError(
+                f"--tenant can't be combined with --{name.replace('_', '-')}. It erases all of a "
+                "tenant's jobs, and doesn't narrow the other options. Nothing was changed."
+            )
 
 
 def _describe_doubts(names: list[str]) -> str:
