@@ -112,3 +112,19 @@ def test_a_database_without_the_tables_gets_no_warning():
         cursor.execute("SET LOCAL search_path = pg_catalog")
 
     assert find_warnings() == []
+
+
+@pytest.mark.parametrize(("slow", "text"), [({True}, "shop.gone"), ({True, False}, "took over")])
+def test_a_scan_that_takes_too_long_is_given_up(slow, text):
+    factories.pending_job(job_name="shop.gone")
+
+    def time_out(execute, sql, params, many, context):
+        if "count_unrunnable_jobs" in sql and params["reads_arguments"] in slow:
+            sql = "DO $$ BEGIN RAISE query_canceled; END $$"
+            params = None
+        return execute(sql, params, many, context)
+
+    with connection.execute_wrapper(time_out):
+        (warning,) = find_warnings()
+
+    assert text in warning

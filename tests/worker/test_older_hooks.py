@@ -127,15 +127,17 @@ def test_a_hook_that_is_moved_is_upcast_once(declare, fail_old_job):
     assert [run.result for run in run_jobs()] == [30]
 
 
-def test_a_hook_hides_what_its_job_redacts(declare, fail_old_job):
+@pytest.mark.parametrize("name", ["iban", "former_name_of_iban"])
+def test_a_job_and_its_hook_hide_what_the_job_redacts(declare, fail_old_job, name):
     @declare
-    def mark_failed(*, doc):
-        return doc
+    def mark_failed(*, doc): ...
 
-    call_command("pgjobs_show", str(fail_old_job(mark_failed).pk), stdout=(shown := StringIO()))
+    hook = fail_old_job(mark_failed, payload={name: IBAN, "pages": 31337})
 
-    assert "document" in shown.getvalue()
-    assert IBAN not in shown.getvalue()
+    for job in (hook, CompletedJob.objects.get()):
+        call_command("pgjobs_show", str(job.pk), stdout=(shown := StringIO()))
+        assert "31337" in shown.getvalue()
+        assert IBAN not in shown.getvalue()
 
 
 def test_the_hook_of_a_current_job_stores_only_what_it_takes(declare, fail_old_job):

@@ -6,13 +6,14 @@ meta has the name and the version of that job.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
 from ..definition import JobDefinition
 from ..registry import registry
+from .protection import select_listed
 
 
 def upcast_for_hook(
@@ -31,13 +32,13 @@ def upcast_for_hook(
     return {name: value for name, value in arguments.items() if name in names}
 
 
-def redacted_names(definition: JobDefinition) -> set[str]:
-    """Return the arguments that a job redacts, or that a job does whose hook it is."""
-    names = set(definition.redact)
+def select_redacted(definition: JobDefinition, names: Collection[str]) -> set[str]:
+    """Return the stored arguments that a job redacts, or that a job does whose hook it is."""
+    redacted = set(select_listed(definition, names, definition.redact))
     for job in registry:
         hook = job.on_failure if job.redact else None
         while hook is not None:
             if hook.name == definition.name:
-                names.update(job.redact)
+                redacted.update(select_listed(job, names, job.redact))
             hook = hook.on_failure
-    return names
+    return redacted

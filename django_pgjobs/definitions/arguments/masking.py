@@ -8,7 +8,7 @@ from typing import Any, Final
 from ..django_tasks import positional_values
 from ..registry import registry
 from .codec import Typed
-from .hook_arguments import redacted_names
+from .hook_arguments import select_redacted
 from .secret_values import SECRET_IN_TEXT, find_suspect
 from .task_arguments import ARGS, name_arguments
 
@@ -44,8 +44,7 @@ def redact_arguments(job_name: str, arguments: Any) -> Any:
     """Replace the arguments that a job lists in ``redact``, or inherits as a failure hook."""
     if not isinstance(arguments, dict) or (definition := registry.load(job_name)) is None:
         return arguments
-    names = redacted_names(definition)
-    return arguments | {name: REDACTED for name in names if name in arguments}
+    return arguments | dict.fromkeys(select_redacted(definition, arguments), REDACTED)
 
 
 def mask_arguments(job_name: str, arguments: Any) -> Any:
