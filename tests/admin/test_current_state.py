@@ -141,6 +141,15 @@ def test_the_page_of_a_deleted_row_leads_to_its_list(operator, model, page):
     assert messages_of(response)[0].endswith(" 404 no longer exists.")
 
 
+@pytest.mark.parametrize(("model", "page"), [("jobworker", "drain"), ("cronschedule", "pause")])
+def test_the_confirmation_for_a_deleted_row_leads_to_its_list(operator, model, page):
+    for send in (operator.get, operator.post):
+        response = send(f"{url(model, page)}?id=404", follow=True)
+
+        assert response.redirect_chain == [(url(model), 302)]
+        assert messages_of(response)[0].endswith(" 404 no longer exists.")
+
+
 @pytest.mark.parametrize("override", [None, 0])
 def test_a_limit_that_is_overridden_for_all_jobs_has_a_badge(viewer, override):
     factories.LimitFactory(at_a_time=3, per_period_override=override)

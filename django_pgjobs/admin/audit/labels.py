@@ -30,6 +30,7 @@ _LABELS: Final = {
     "clear environment": gettext_lazy("removed the mark of environment"),
     "clone job": gettext_lazy("cloned job"),
     "close breaker": gettext_lazy("closed breaker"),
+    "delete queue": gettext_lazy("deleted the settings of queue"),
     "delete quota": gettext_lazy("deleted quota"),
     "delete schedule": gettext_lazy("deleted schedule"),
     "delete tenant": gettext_lazy("deleted the settings of tenant"),
@@ -43,10 +44,12 @@ _LABELS: Final = {
     "move jobs": gettext_lazy("moved jobs"),
     "move tenant": gettext_lazy("moved a tenant to this shard:"),
     "mute error": gettext_lazy("muted error"),
+    "offboard tenant": gettext_lazy("offboarded tenant"),
     "open breaker": gettext_lazy("opened breaker"),
     "pause job": gettext_lazy("paused the jobs named"),
     "pause queue": gettext_lazy("paused queue"),
     "pause schedule": gettext_lazy("paused schedule"),
+    "pause tenant": gettext_lazy("paused tenant"),
     "probe breaker": gettext_lazy("probed breaker"),
     "purge jobs": gettext_lazy("deleted jobs"),
     "redrive from step": gettext_lazy("retried a job from step"),
@@ -57,6 +60,7 @@ _LABELS: Final = {
     "resume job": gettext_lazy("resumed the jobs named"),
     "resume queue": gettext_lazy("resumed queue"),
     "resume schedule": gettext_lazy("resumed schedule"),
+    "resume tenant": gettext_lazy("resumed tenant"),
     "resume worker": gettext_lazy("resumed worker"),
     "run jobs of silent worker": gettext_lazy("recovered the jobs of unresponsive worker"),
     "run schedule": gettext_lazy("ran schedule"),
@@ -133,5 +137,6 @@ def reason_to_stop(stopped: Mapping[str, Any]) -> str:
     if "by" in stopped:
         return _("Stopped by %(actor)s.") % {"actor": display_actor_name(stopped["by"])}
     if "dead" in stopped:
-        return _("Stopped because %(dead)d of the first %(of)d jobs died again.") % stopped
+        text = _("Stopped because %(dead)d of the first %(of)d jobs died or were cancelled.")
+        return text % stopped
     return _("Stopped because %(failed)d of %(of)d jobs failed again.") % stopped
