@@ -359,7 +359,7 @@ def _instant_problems(name: str, value: object, expected: str) -> list[str]:
         return [f"{name} must be {expected}, not {short_repr(value)}."]
     comparable = value.replace(tzinfo=UTC)
     if not _EARLIEST < comparable < _LATEST:
-        return [f"{name} must be between the years 1900 and 9800, not {short_repr(value)}."]
+        return [f"{name} must be between the years 1900 and 9800, not {value.date()}."]
     return []
 
 

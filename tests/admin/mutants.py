@@ -47,6 +47,7 @@ REPAIRS = "admin/steps/test_repairs.py::test_"
 REPEATS = "admin/common/test_repeats.py::test_"
 STEPS = "admin/steps/test_timeline.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
+TENANT_NAMES = "admin/test_tenant_names.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 TOTALS = "admin/overview/test_totals.py::test_"
 
@@ -71,7 +72,7 @@ MUTANTS = {
     ),
     "a link to a row that the user may not view": Mutant(
         "admin/common/links.py",
-        "return not _may_view(site, request, model)",
+        "return not _may_view(site, request, _JOB_MODELS if is_shared else {model})",
         "return False",
         LINKS + "a_link_is_text_unless_the_user_may_view_its_page",
     ),
@@ -566,6 +567,60 @@ MUTANTS = {
         ", *form.changed_by_others",
         "",
         EDITS + "resume_now_keeps_a_pause_that_the_form_did_not_show",
+    ),
+    "another tenant's name in a model's form": Mutant(
+        "admin/common/base.py",
+        "among=tenant_scope(request.user)",
+        "among=None",
+        TENANT_NAMES + "a_form_takes_the_name_of_a_tenant_that_the_user_may_see",
+    ),
+    "another tenant's name in a confirmation": Mutant(
+        "admin/confirmations/base.py",
+        "field.among = tenant_scope(request.user)",
+        "field.among = None",
+        TENANT_NAMES + "a_form_takes_the_name_of_a_tenant_that_the_user_may_see",
+    ),
+    "resuming a queue by deleting its row": Mutant(
+        "admin/queues/model_admin.py",
+        " and not (obj and obj.paused)",
+        "",
+        "admin/queues/test_pauses.py::test_a_queues_row_is_deleted_only_while_it_is_not_paused",
+    ),
+    "who cancelled a batch, without the permission to view the audit log": Mutant(
+        "admin/gates/batch_pages.py",
+        ' and has_permission(request.user, "django_pgjobs.view_auditentry")',
+        "",
+        BATCHES + "who_cancelled_a_batch_and_why_needs_the_audit_log",
+    ),
+    "a link to a job table's page that the user may not view": Mutant(
+        "admin/common/links.py",
+        "model in _JOB_MODELS and not is_extra_page",
+        "model in _JOB_MODELS",
+        LINKS + "a_bulk_retry_is_offered_only_to_viewers_of_finished_jobs",
+    ),
+    "secrets in the CSV file": Mutant(
+        "admin/jobs/export.py",
+        "masked = mask_payload(payload, job_name)",
+        "masked = payload",
+        "admin/jobs/test_export.py::test_arguments_are_masked_as_in_the_list_whatever_their_size",
+    ),
+    "an action on all jobs that covers only one page": Mutant(
+        "admin/jobs/list_page.py",
+        "result.next is None and not position",
+        "result.next is None",
+        "admin/jobs/test_selection.py::test_a_list_of_several_pages_never_acts_on_just_one",
+    ),
+    "an action on all jobs that reaches another tab": Mutant(
+        "admin/jobs/bulk_buttons.py",
+        " and _is_alone_in_status(state, counts)",
+        "",
+        "admin/steps/test_waiting.py::test_an_action_on_all_jobs_never_reaches_the_other_list",
+    ),
+    "the clone of another tenant": Mutant(
+        "admin/jobs/relatives.py",
+        "entries = entries.filter(tenants__within=sorted(tenants))",
+        "pass",
+        "admin/jobs/test_clones.py::test_a_clone_for_another_tenant_is_not_revealed",
     ),
 }
 

@@ -85,7 +85,7 @@ def test_a_schedule_of_an_unknown_job_is_saved_with_a_warning(operator):
         ({"catch_up": "all"}, "catch_up", "Select a valid choice."),
         ({"catch_up_limit": "1001"}, "__all__", "catch_up_limit"),
         ({"overlap": "skip", "catch_up": "catch_up"}, "__all__", "catch"),
-        ({"jitter": "25:00:00"}, "__all__", "24 hours"),
+        ({"jitter": "25:00:00"}, "jitter", "24 hours"),
         ({"jitter": "soon"}, "jitter", "soon"),
     ],
 )

@@ -137,7 +137,7 @@ def test_pages_and_actions_work_without_time_zones(connection, admin_client, set
         "reason": "x",
         "pace": "all",
         "queue": "images",
-        "until": "hour",
+        "until": "1h",
         "at": "2040-01-01",
     }
 

@@ -26,7 +26,8 @@ from django_pgjobs.observability.status.problems import Kind, build_problem, wit
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories
-from tests.admin.conftest import url
+from tests.admin.conftest import VIEW_ALL, url
+from tests.admin.forms import SCHEDULE
 from tests.night import ADMIN
 
 pytestmark = pytest.mark.django_db
@@ -288,3 +289,25 @@ def test_a_place_in_line_ends_with_one_period(jobs):
     (text,) = explain_jobs_ahead(SimpleNamespace(ahead=2), job)
 
     assert text.endswith("of tenant Globex, Inc.")
+
+
+#: Forms that take a tenant: the URL, the field, other values, and the model of the new row.
+TENANT_FORMS = [
+    (url("quota", "add"), "tenant_id", {"max_backlog": 5}, Quota),
+    (url("cronschedule", "add"), "tenant_id", SCHEDULE, CronSchedule),
+    (f"{url('activejob', 'enqueue')}?job=tests.noop", "tenant", {}, ActiveJob),
+]
+
+
+@pytest.mark.parametrize("form", TENANT_FORMS)
+def test_a_form_takes_the_name_of_a_tenant_that_the_user_may_see(jobs, client_of, settings, form):
+    page, field, values, model = form
+    settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": f"{__name__}.only_tea"}
+    client = client_of("add_quota", "add_cronschedule", "run_schedule", "enqueue_job", *VIEW_ALL)
+    model.objects.all().delete()
+
+    refused = client.post(page, values | {field: "Vinyl"})
+    client.post(page, values | {field: "tea shop"})
+
+    assert "No tenant is named" in refused.text
+    assert model.objects.get().tenant_id == TEA_ID

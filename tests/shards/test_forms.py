@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import ActiveJob, Limit, QueueConfig
+from django_pgjobs.operations import pause, resume
 from tests.admin.conftest import definitions, url  # noqa: F401
 from tests.admin.walking import open_form, result_of
 
@@ -47,3 +48,15 @@ def test_a_change_stays_on_the_shards_that_are_up(admin_client, shown, missing):
     assert f"only done on {shown}" in str(told)
     assert Limit.objects.using(shown).get().at_a_time_override == 0
     assert QueueConfig.objects.using(shown).get().target
+
+
+def test_a_pause_is_changed_and_a_row_deleted_on_all_shards(admin_client):
+    pause("email")
+    page = f"{url('queueconfig', 'change-pause')}?queue=email&shard=eu"
+
+    open_form(admin_client, page).post(admin_client, until="2h")
+    assert QueueConfig.objects.using("home").get().paused_until
+
+    resume("email")
+    open_form(admin_client, f"{url('queueconfig', 'delete', 'email')}?shard=eu").post(admin_client)
+    assert not any(QueueConfig.objects.using(alias).exists() for alias in ("home", "eu"))

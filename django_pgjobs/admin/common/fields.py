@@ -1,15 +1,19 @@
-"""Form fields for whole numbers, and for durations such as 30 s, 5 min, 2 h or 1 day."""
+"""Form fields for whole numbers, tenants, times, and durations such as 30 s or 2 h."""
 
 from __future__ import annotations
 
 import re
-from datetime import timedelta
+from datetime import MAXYEAR, UTC, datetime, timedelta
 from typing import Any, Final
 
 from django import forms
 
+from ...definitions.definition import JobDefinition
+from ...observability.durations import local_time
 from ...observability.typed_tenants import read_tenant
-from ...parsing import ParseError, parse_duration, parse_integer
+from ...parsing import ParseError, parse_datetime, parse_duration, parse_integer
+from ...translation import gettext as _
+from ...translation import gettext_lazy
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
 
@@ -80,8 +84,51 @@ class ShortDurationField(forms.DurationField):
             raise forms.ValidationError(error.translated, code="invalid") from None
 
 
+class FutureTimeField(forms.CharField):
+    """An optional time, or a duration from now."""
+
+    def prepare_value(self, value: Any) -> Any:
+        return f"{local_time(value):%Y-%m-%d %H:%M:%S}" if isinstance(value, datetime) else value
+
+    def has_changed(self, initial: Any, data: Any) -> bool:
+        return super().has_changed(self.prepare_value(initial), data)
+
+    def clean(self, value: Any) -> datetime | None:
+        text = super().clean(value)
+        try:
+            return parse_datetime(text, direction="future") if text else None
+        except ParseError as error:
+            raise forms.ValidationError(error.translated) from None
+
+
+class PauseEndField(FutureTimeField):
+    """When a pause ends, or nothing if it is resumed manually."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            label=gettext_lazy("Pause until"),
+            required=False,
+            help_text=gettext_lazy(
+                "Such as 2h or 2027-01-31 09:00. Leave empty to resume manually."
+            ),
+        )
+
+    def clean(self, value: Any) -> datetime | None:
+        end = super().clean(value)
+        if end is not None and end <= datetime.now(UTC):
+            raise forms.ValidationError(_("Enter a time in the future."))
+        if end is not None and end.year >= MAXYEAR:
+            raise forms.ValidationError(_("%(value)s is out of range.") % {"value": value})
+        return end
+
+
 def count_field(label: Any, help_text: Any) -> IntegerField:
     """Return the field for an optional number of jobs, in the range of an integer column."""
     return IntegerField(
         label=label, help_text=help_text, required=False, min_value=0, max_value=2**31 - 1
     )
+
+
+def without_signature(error: Exception, job: JobDefinition) -> str:
+    """Return the text of an error about a job's arguments, without its Python signature."""
+    return str(error).replace(f"{job.name}{job.call_signature}", job.name)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Any, Final
 
 from django import forms
@@ -18,37 +17,21 @@ from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...parsing import ParseError, parse_datetime
 from ...parsing.tenants import mark_key_unknown, with_entered_key
 from ...shards import on_shard
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field
-from ..common.fields import TenantField
+from ..common.fields import FutureTimeField, PauseEndField, TenantField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.clone_form import ArgumentsForm
 
 
-class FutureTimeField(forms.CharField):
-    """An optional time, or a duration from now."""
-
-    def clean(self, value: Any) -> datetime | None:
-        text = super().clean(value)
-        try:
-            return parse_datetime(text, direction="future") if text else None
-        except ParseError as error:
-            raise forms.ValidationError(error.translated) from None
-
-
 class PauseJobForm(forms.Form):
     """Asks when a pause ends, and for a required reason."""
 
-    until = FutureTimeField(
-        label=gettext_lazy("Pause until"),
-        required=False,
-        help_text=gettext_lazy("Such as 2h or 2027-01-31 09:00. Leave empty to resume manually."),
-    )
+    until = PauseEndField()
     reason = reason_field(required=True)
 
 
@@ -103,8 +86,8 @@ class _Pause(_PauseConfirmation):
 
     def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
         if operations.pause_job(user, name, **data):
-            return True, _("%(job)s is paused.")
-        return False, _("%(job)s is already paused.")
+            return True, _("Job %(job)s is paused.")
+        return False, _("Job %(job)s is already paused.")
 
 
 class _Resume(_PauseConfirmation):
@@ -115,8 +98,8 @@ class _Resume(_PauseConfirmation):
 
     def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
         if operations.resume_job(user, name, **data):
-            return True, _("%(job)s was resumed.")
-        return False, _("%(job)s is not paused.")
+            return True, _("Job %(job)s was resumed.")
+        return False, _("Job %(job)s is not paused.")
 
 
 class _Enqueue(Confirmation[ArgumentsForm]):

@@ -14,7 +14,7 @@ from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.inputs import reject_edits_of_hidden_state
 from ...definitions.arguments.masking import REDACTED, mask_arguments
-from ...definitions.arguments.typed_text import format_input_text, read_argument
+from ...definitions.arguments.typed_text import allows_none, format_input_text, read_argument
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...definitions.registry import registry
@@ -22,6 +22,7 @@ from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, Un
 from ...models.jobs import BaseJob
 from ...parsing import ParseError
 from ...translation import gettext as _
+from ..common.fields import without_signature
 
 #: Longer values get a textarea.
 _LINE_LENGTH: Final = 60
@@ -86,7 +87,7 @@ class ArgumentsForm(forms.Form):
                 arguments = file_arguments | entered
                 self.definition.bind((), self.definition.rebuild_arguments(arguments))
             except InvalidPayload as error:
-                raise forms.ValidationError(str(error)) from None
+                raise forms.ValidationError(without_signature(error, self.definition)) from None
         return {"arguments": arguments}
 
     def _read_files(self) -> dict[str, Any]:
@@ -109,10 +110,16 @@ class ArgumentsForm(forms.Form):
                 _("To change this argument, replace %(mask)s with the real value.")
                 % {"mask": REDACTED}
             )
-        if not text:
-            return {name: ""} if isinstance(stored_value, str) else {}
         # ``annotation_source`` returns the function or schema that has this argument's annotation.
-        return {name: read_argument(definition.annotation_source(name), name, text, stored_value)}
+        source = definition.annotation_source(name)
+        if text:
+            return {name: read_argument(source, name, text, stored_value)}
+        if not allows_none(source, name):
+            return {name: ""} if isinstance(stored_value, str) else {}
+        # The empty field shows the default, if there is one.
+        parameter = definition.call_signature.parameters.get(name)
+        is_required = parameter is not None and parameter.default is parameter.empty
+        return {name: None} if is_required else {}
 
 
 class CloneForm(ArgumentsForm):

@@ -98,6 +98,7 @@ def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpR
         parents=(),
         config=config,
         form=form if page.has_change_permission(request, config) else None,
+        may_delete=not config._state.adding and page.has_delete_permission(request, config),
         may_pause=has_permission(request.user, PAUSE_QUEUE),
         **_read_sections(name, request),
     )

@@ -11,15 +11,18 @@ from django.contrib.admin.utils import unquote
 from django.http import HttpRequest, HttpResponse
 from django.utils.functional import lazy
 
+from ...conf import get_shards
+from ...exceptions import ShardUnavailable
 from ...models import QueueConfig
 from ...observability.durations import duration
-from ...shards import on_shard
+from ...shards import ask_each, on_shard
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import ConfigAdmin
-from ..common.edits import ChangeFormMixin
+from ..common.edits import ChangeFormMixin, lock_row
 from ..common.fields import ShortDurationField
 from ..common.lists import ListPage
+from ..common.shards import report_outage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views
 
@@ -71,6 +74,7 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
     list_template = "pgjobs/queues.html"
     pages: ClassVar[Any] = {
         "pause": lambda: views.queue_pauses.PAUSE.view,
+        "change-pause": lambda: views.queue_pauses.CHANGE_PAUSE.view,
         "resume": lambda: views.queue_pauses.RESUME.view,
     }
 
@@ -95,7 +99,23 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
         return False
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return False
+        """Forbid deleting a paused queue's row, which would resume it."""
+        return super().has_delete_permission(request, obj) and not (obj and obj.paused)
+
+    def delete_model(self, request: HttpRequest, obj: Any) -> None:
+        """Delete the queue's settings on all shards, except where it is paused."""
+        delete_row = super().delete_model
+
+        def delete() -> None:
+            with lock_row(QueueConfig, obj.pk):
+                if row := QueueConfig.objects.filter(pk=obj.pk, paused=False).first():
+                    delete_row(request, row)
+
+        try:
+            ask_each(delete, get_shards())
+        except ShardUnavailable as error:
+            # If it left this method, Django would roll back the change on the page's shard.
+            report_outage(request, error)
 
     def add_view(
         self, request: HttpRequest, form_url: str = "", extra_context: dict[str, Any] | None = None

@@ -1,37 +1,35 @@
-"""Confirmation pages for pausing and resuming a queue. Both actions apply to all shards."""
+"""Confirmation pages that pause a queue, change its pause and resume it, on all shards."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
-from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils.formats import date_format
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
 from ...administration import operations
 from ...administration.access.actors import User
+from ...administration.operations.pause_ends import change_pause
 from ...conf import get_connection, get_settings
+from ...definitions.definition import queue_problems
 from ...exceptions import OperationError
 from ...models import QueueConfig
-from ...observability.durations import local_time
 from ...observability.status.problems import COUNT_AT_MOST, format_job_count
 from ...shards import on_shard
 from ...store.monitoring.queues import QueueState, read_queues
 from ...store.monitoring.statistics import read_history
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
-from ..common.base import ExtraPagesAdmin, reason_field
-from ..common.links import overview_url
+from ..common.base import ConfigAdmin, ExtraPagesAdmin, reason_field
+from ..common.edits import ChangeFormMixin
+from ..common.fields import PauseEndField
+from ..common.links import admin_url, overview_url
 from ..common.shards import ask_available_shards, shard_down_message
 from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.filters import suggested_queues
-
-#: The hour at which the working day starts.
-_MORNING: Final = 9
 
 
 class ResumeForm(ReasonForm):
@@ -44,7 +42,14 @@ class PauseForm(ResumeForm):
     """The queue to pause, for how long, and a required reason."""
 
     reason = reason_field(required=True)
-    until = forms.ChoiceField(choices=[(name, name) for name in ("hour", "morning", "open")])
+    until = PauseEndField()
+
+
+class PauseEndForm(ChangeFormMixin, forms.Form):
+    """Another end of a pause, and an optional reason."""
+
+    until = PauseEndField()
+    reason = reason_field(required=False)
 
 
 class QueueConfirmation(Confirmation[str]):
@@ -80,7 +85,7 @@ class QueueConfirmation(Confirmation[str]):
             form.add_error("queue", str(error))
             return None
 
-    def apply(self, page: ExtraPagesAdmin, request: HttpRequest, **data: str) -> HttpResponse:
+    def apply(self, page: ExtraPagesAdmin, request: HttpRequest, **data: Any) -> HttpResponse:
         """Run the operation on all shards, report the result, and redirect to the overview."""
         with on_shard(None):
             has_changed, text = self.run(request.user, data)
@@ -88,28 +93,37 @@ class QueueConfirmation(Confirmation[str]):
         page.message_user(request, text % {"queue": data["queue"]}, level)
         return HttpResponseRedirect(overview_url(request))
 
-    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
+    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
         """Run the operation. Return whether it changed the queue, and a message template."""
         raise NotImplementedError
 
 
 class _Pause(QueueConfirmation):
     def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        # Ask again for a name that is invalid.
+        name = "" if queue_problems(name) else name
         context = super().describe(page, request, name)
         return context | {
             "title": _("Pause queue %(queue)s?") % {"queue": name} if name else self.label,
             "button": _("Pause queue"),
             "effects": list(_effects(context["running"], context["pending"], context["rate"])),
-            "until": request.POST.get("until", "open"),
-            "ends": {
-                choice: date_format(end, "D j M, H:i") for choice, end in _end_times().items()
-            },
             "queues": suggested_queues(request.user),
         }
 
-    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
-        until = _end_times().get(data["until"])
-        if operations.pause(user, data["queue"], reason=data["reason"], until=until):
+    def perform(
+        self, page: ExtraPagesAdmin, request: HttpRequest, name: str, form: forms.Form
+    ) -> HttpResponse | None:
+        # Look first, because the pause adds the queue to the known ones.
+        known, _unreachable = ask_available_shards(lambda: suggested_queues(request.user))
+        is_known = any(form.cleaned_data["queue"] in queues for queues in known.values())
+        response = super().perform(page, request, name, form)
+        if response and not is_known:
+            text = _("No registered job uses a queue with this name.")
+            page.message_user(request, text, messages.WARNING)
+        return response
+
+    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
+        if operations.pause(user, data["queue"], reason=data["reason"], until=data["until"]):
             return True, _("Queue %(queue)s is paused.")
         return False, _("Queue %(queue)s is already paused.")
 
@@ -122,12 +136,47 @@ class _Resume(QueueConfirmation):
             "config": QueueConfig.objects.filter(pk=name.replace("\x00", ""), paused=True).first(),
         }
 
-    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
+    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
         if operations.resume(user, data["queue"], reason=data["reason"]):
             return True, _("Queue %(queue)s was resumed.")
         return False, _("Queue %(queue)s is not paused.")
 
 
+class _ChangePause(Confirmation[QueueConfig]):
+    """Changes the end of the pause of the queue in ``?queue=``."""
+
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
+        name = request.GET.get("queue", "")
+        with cast("ConfigAdmin", page).lock_if_posted(request, name):
+            queue = page.get_object(request, name)
+            if queue is not None and queue.paused:
+                return self.confirm(page, request, queue)
+        text = _("Queue %(queue)s is not paused.") % {"queue": name[:100]}
+        page.message_user(request, text, messages.WARNING)
+        return HttpResponseRedirect(admin_url(request, "queueconfig"))
+
+    def make_form(self, queue: QueueConfig, data: QueryDict | None) -> forms.Form:
+        return PauseEndForm(data, initial={"until": queue.paused_until})
+
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, queue: QueueConfig
+    ) -> dict[str, Any]:
+        return {
+            "title": _("Change the pause of queue %(queue)s?") % {"queue": queue.pk},
+            "button": _("Save"),
+            "back": admin_url(request, "queueconfig", "change", queue.pk),
+        }
+
+    def perform(
+        self, page: ExtraPagesAdmin, request: HttpRequest, queue: QueueConfig, form: forms.Form
+    ) -> HttpResponse:
+        with on_shard(None):
+            change_pause(request.user, queue.pk, **form.cleaned_data)
+        page.message_user(request, _("Saved."), messages.SUCCESS)
+        return HttpResponseRedirect(admin_url(request, "queueconfig", "change", queue.pk))
+
+
+CHANGE_PAUSE: Final = _ChangePause(permission=operations.PAUSE_QUEUE)
 PAUSE: Final = _Pause(
     permission=operations.PAUSE_QUEUE,
     label=gettext_lazy("Pause a queue"),
@@ -147,19 +196,10 @@ def pause_directly(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         raise PermissionDenied
     name = request.POST["queue_name"].strip()
     try:
-        return PAUSE.apply(page, request, queue=name, reason="", until="open")
+        return PAUSE.apply(page, request, queue=name, reason="", until=None)
     except OperationError as error:
         page.message_user(request, str(error), messages.ERROR)
         return PAUSE.view(page, request)
-
-
-def _end_times() -> dict[str, datetime]:
-    now = local_time()
-    morning = now.replace(hour=_MORNING, minute=0, second=0, microsecond=0)
-    return {
-        "hour": now + timedelta(hours=1),
-        "morning": morning if morning > now else morning + timedelta(days=1),
-    }
 
 
 def _read_queue(name: str) -> tuple[QueueState, float]:

@@ -13,6 +13,7 @@ from ...definitions.schedules.dates import in_utc, read_date
 from ...definitions.schedules.timetables import get_zone
 from ...exceptions import InvalidSchedule
 from ...parsing import ParseError, parse_date, parse_datetime
+from ...translation import gettext as _
 
 
 def date_field(label: Any, help_text: Any) -> forms.CharField:
@@ -30,8 +31,8 @@ def read_typed_date(name: str, text: str, timezone: str) -> datetime | None:
         return in_utc(read_date(name, _parse(text, timezone), timezone), timezone)
     except ParseError as error:
         raise ValidationError({name: error.translated}) from None
-    except InvalidSchedule as error:
-        raise ValidationError({name: str(error)}) from None
+    except InvalidSchedule:
+        raise ValidationError({name: _("%(value)s is out of range.") % {"value": text}}) from None
 
 
 def _parse(text: str, timezone: str) -> date:

@@ -7,7 +7,8 @@ when cleaning changes a field that the user didn't touch, it adds that field to 
 from __future__ import annotations
 
 import json
-from datetime import datetime
+from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import Any, ClassVar, Final
 
 from django import forms
@@ -36,7 +37,13 @@ from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.registry import registry
 from ...definitions.schedules.day_fields import refuse_ambiguous_days
-from ...definitions.schedules.declaration import ScheduleOptions, one_at_a_time, stored_expression
+from ...definitions.schedules.declaration import (
+    LONGEST_JITTER,
+    ScheduleOptions,
+    one_at_a_time,
+    stored_expression,
+)
+from ...definitions.schedules.fields import CronError
 from ...definitions.schedules.intervals import read_interval
 from ...definitions.schedules.timetables import read_timing
 from ...definitions.tenancy.arguments import tenant_after_edit, tenant_of_arguments
@@ -55,7 +62,7 @@ from ...producer.guards.secrets import warn_if_arguments_look_secret
 from ...producer.options import to_model_datetime
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.fields import ShortDurationField
+from ..common.fields import ShortDurationField, without_signature
 from .dates import date_field, read_typed_date
 
 #: Maps form fields to the arguments of ScheduleOptions.
@@ -225,6 +232,12 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             self.changed_data.append("timezone")
         return self._zone_in_expression or zone
 
+    def clean_jitter(self) -> timedelta:
+        jitter: timedelta = self.cleaned_data["jitter"]
+        if jitter and not timedelta(0) <= jitter <= LONGEST_JITTER:
+            raise ValidationError(_("Enter a duration from 0 to 24 hours."))
+        return jitter
+
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
         if name:
@@ -251,6 +264,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             dates = {
                 name: self._read_date(name, texts[name], values["timezone"]) for name in _DATES
             }
+            start, end = dates.values()
+            if start and end and end < start:
+                raise ValidationError({"end_at": _("The end date is before the start date.")})
             _validate_options(**{_OPTIONS[name]: values[name] for name in _OPTIONS}, **dates)
             self._set_dates(dates, values)
             self._check_arguments(values)
@@ -276,7 +292,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         # Only changed fields are saved.
         changed = [name for name in self.changed_data if name not in _DATES]
         new_start = start if start != stored["start_at"] else None
-        if new_start and interval and not interval.start_at:
+        if new_start and interval and interval.start_at in {None, self._stored_first_run()}:
             first = new_start.astimezone(parse_time_zone(values["timezone"]))
             options = ScheduleOptions(every=interval.every, start_at=first)
             values["cron_expression"] = stored_expression(options)
@@ -286,6 +302,13 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         # Without duplicates.
         self.changed_data[:] = dict.fromkeys(changed)
         values |= {name: value and to_model_datetime(value) for name, value in dates.items()}
+
+    def _stored_first_run(self) -> datetime | None:
+        """Return the start in the stored expression, if that is a valid interval with one."""
+        with suppress(CronError):
+            if interval := read_interval(self.instance.cron_expression):
+                return interval.start_at
+        return None
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
         """Validate the arguments against the job's signature, and set the payload to store.
@@ -323,7 +346,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         except ParseError as error:
             raise ValidationError({"payload": error.translated}) from None
         except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
-            raise ValidationError(str(error)) from None
+            raise ValidationError(without_signature(error, definition)) from None
         self._set_payload(payload_to_store, values)
         self.instance.payload_version = definition.payload_version
 

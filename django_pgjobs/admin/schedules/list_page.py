@@ -129,7 +129,10 @@ def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[S
     entries = _read_pause_entries([schedule.name for schedule in page if not schedule.enabled])
     runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
     pauses = {
-        (entry.subject, tenant): entry for entry in entries for tenant in entry.tenants or ()
+        (entry.subject, tenant): entry
+        for entry in entries
+        if entry.act == "pause schedule" or entry.details.get("enabled") == "False"
+        for tenant in entry.tenants or ()
     }
     return page.with_rows(
         _summarize_schedule(schedule, runs.get(schedule.pk, ()), pauses) for schedule in page
@@ -148,8 +151,10 @@ def _urgency() -> Case:
 
 
 def _read_pause_entries(names: Sequence[str]) -> models.QuerySet[Any]:
-    """Return the latest "pause schedule" audit entry for each schedule name and tenant."""
-    entries = AuditEntry.objects.filter(act="pause schedule", subject__in=names)
+    """Return the latest audit entry that pauses or resumes, for each schedule name and tenant."""
+    is_switch = Q(act__in=["pause schedule", "resume schedule"])
+    is_checkbox = Q(act="change schedule", details__has_key="enabled")
+    entries = AuditEntry.objects.filter(is_switch | is_checkbox, subject__in=names)
     return entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
 
 
@@ -185,7 +190,8 @@ def _format_further_times(schedule: CronSchedule, due_at: datetime) -> str:
         return ""
     times = [local_time(slot.at) for slot in slots]
     near = local_time(due_at) + timedelta(hours=12)
-    return ", ".join(date_format(time, "H:i" if time < near else "D j M") for time in times)
+    pattern = "D j M" if all(time.year == local_time().year for time in times) else "D j M Y"
+    return ", ".join(date_format(time, "H:i" if time < near else pattern) for time in times)
 
 
 def _run_label(run: RunRow) -> str:

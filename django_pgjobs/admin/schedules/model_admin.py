@@ -243,7 +243,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
-        for warning in [*list_schedule_warnings(obj), *warn_of_past_end(obj.dates[1])]:
+        for warning in [*list_schedule_warnings(obj), *_warn_of_no_runs(obj)]:
             self.message_user(request, warning, messages.WARNING)
         if is_pause:
             views.waiting_runs.warn_of_waiting_runs(self, request, [obj])
@@ -310,6 +310,14 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def _report(self, request: HttpRequest, text: str, count: int) -> None:
         level = messages.SUCCESS if count else messages.INFO
         self.message_user(request, text % {"count": count}, level)
+
+
+def _warn_of_no_runs(schedule: CronSchedule) -> list[str]:
+    if warnings := warn_of_past_end(schedule.dates[1]):
+        return warnings
+    if schedule.end_at is None or list_upcoming(schedule, 1):
+        return []
+    return [_("No scheduled time is left before the end date, so the schedule will not run.")]
 
 
 def _with_zone(instant: datetime | None) -> str:

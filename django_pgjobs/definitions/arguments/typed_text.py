@@ -133,6 +133,11 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     return values
 
 
+def allows_none(function: Callable[..., Any], name: str) -> bool:
+    """Return whether an argument is annotated as a union with None."""
+    return types.NoneType in _supported_types(parameter_annotation(function, name))
+
+
 def _argument_types(function: Callable[..., Any], name: str, current: Any = None) -> list[Any]:
     """Return an argument's types: from its annotation, or else its current value or default."""
     if allowed_types := _supported_types(parameter_annotation(function, name)):

@@ -19,6 +19,7 @@ from django_pgjobs.models.internal import FormPost
 from tests import factories
 from tests.admin.conftest import messages_of, url
 from tests.admin.walking import open_form, read_forms, result_of
+from tests.security.roles import create_role
 
 ENQUEUE = f"{url('activejob', 'enqueue')}?job=tests.noop"
 
@@ -119,6 +120,18 @@ def test_an_action_that_then_fails_is_not_repeated(admin_client, form):
         post_save.disconnect(fail, LogEntry)
 
     assert FormPost.objects.get().result is None
+
+
+def test_a_form_is_saved_under_the_admins_database_role(admin_client):
+    form = open_form(admin_client, url("queueconfig", "change", "email"))
+    with connections["default"].cursor() as cursor:
+        role = create_role(cursor, "admin")
+        cursor.execute(f"GRANT ALL ON auth_user, django_session TO {role}; SET LOCAL ROLE {role}")
+
+    form.post(admin_client, target="1 min")
+    form.post(admin_client, target="1 min")
+
+    assert AuditEntry.objects.count() == 1
 
 
 def test_a_post_deletes_the_records_that_are_a_day_old(admin_client, form):

@@ -66,13 +66,47 @@ def test_the_start_of_an_interval_is_its_first_run(operator):
     assert upcoming(schedule) == ["01-04 09:00", "01-18 09:00"]
 
 
+@pytest.mark.parametrize("day", ["01", "06"])
+def test_a_new_start_replaces_the_first_run_of_an_interval(operator, day):
+    schedule = add(operator, cron_expression="@every 14d", start_at="2100-02-03")
+
+    edit(operator, schedule, start_at=f"2100-02-{day}")
+
+    assert upcoming(schedule)[0] == f"02-{day} 00:00"
+
+
+def test_a_first_run_that_is_typed_in_the_expression_stays(operator):
+    schedule = add(operator, cron_expression="@every 14d from 2100-02-01", start_at="2100-02-03")
+
+    assert upcoming(schedule)[0] == "02-15 00:00"
+
+
+@pytest.mark.parametrize(
+    ("end_at", "has_no_run"), [("2100-01-01 02:29", True), ("2100-01-01", False)]
+)
+def test_dates_that_leave_no_run_get_a_warning(operator, end_at, has_no_run):
+    data = SCHEDULE | {"start_at": "2100-01-01", "end_at": end_at}
+
+    page = operator.post(url("cronschedule", "add"), data, follow=True).text
+
+    assert ("will not run" in page) is has_no_run
+
+
+def test_the_further_runs_of_a_yearly_schedule_have_their_years(operator):
+    first = datetime(2100, 6, 1, tzinfo=UTC)
+    factories.CronScheduleFactory(cron_expression="0 0 1 6 *", next_run_at=first)
+
+    assert "2101" in operator.get(url("cronschedule")).text
+
+
 @pytest.mark.parametrize(
     ("changes", "field", "value"),
     [
+        ({"jitter": "2 days"}, "jitter", "24 hours"),
         ({"end_at": "soon"}, "end_at", "soon"),
         ({"start_at": "0001-01-01"}, "start_at", "0001"),
         ({"end_at": "9999-12-31 23:59"}, "end_at", "9999"),
-        ({"start_at": "2100-02-01", "end_at": "2100-01-01"}, "__all__", "2100-01-01"),
+        ({"start_at": "2100-02-01", "end_at": "2100-01-01"}, "end_at", "before the start"),
         ({"end_at": "2100-01-01", "timezone": "Mars/Olympus"}, "timezone", "Mars/Olympus"),
     ],
 )

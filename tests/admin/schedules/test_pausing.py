@@ -12,7 +12,7 @@ from django_pgjobs.models import CronSchedule
 from django_pgjobs.operations import pause_schedule, resume_schedule
 from django_pgjobs.policies import NEVER
 from tests import factories
-from tests.admin.conftest import messages_of, url
+from tests.admin.conftest import change_schedule, messages_of, url
 from tests.admin.forms import SCHEDULE
 from tests.admin.schedules.pages import page_of, post_action
 
@@ -122,6 +122,19 @@ def test_the_form_saves_the_checkbox_only_if_it_was_changed(
 
     schedule.refresh_from_db()
     assert (schedule.name, schedule.enabled) == (SCHEDULE["name"], is_enabled)
+
+
+def test_the_list_names_the_author_of_the_latest_pause(operator):
+    schedule = factories.CronScheduleFactory(job_name="tests.noop")
+    pause_schedule(schedule.pk, reason="An earlier reason.")
+    resume_schedule(schedule.pk)
+
+    change_schedule(operator, schedule, enabled="")
+    change_schedule(operator, schedule, priority=1)
+
+    page = operator.get(url("cronschedule")).text
+    assert f"paused by {operator.user.username}" in page
+    assert "An earlier reason." not in page
 
 
 def test_the_list_is_filtered_by_state(viewer):
