@@ -15,6 +15,7 @@ from django.utils import timezone
 
 from ...administration.access.actors import User
 from ...administration.access.tenants import tenant_scope
+from ...administration.job_names import with_former_names
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
@@ -106,7 +107,7 @@ class JobListFilter:
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
-        jobs = jobs.filter(**self._conditions(jobs.model))
+        jobs = jobs.filter(**with_former_names(self._conditions(jobs.model)))
         return self.search.narrow(jobs, shows_payloads=self.shows_payloads)
 
     def can_match_status(self, status: JobStatus | None) -> bool:
@@ -115,11 +116,12 @@ class JobListFilter:
 
     def column_filters(self, model: type[models.Model]) -> dict[str, Any]:
         """Return the conditions on columns, which determine the index to use."""
-        return self._conditions(model) | self.search.columns
+        return with_former_names(self._conditions(model) | self.search.columns)
 
     def as_bulk_parameters(self, model: type[models.Model]) -> dict[str, Any] | None:
         """Return the conditions on a table as a bulk action's parameters, if it has them all."""
-        lookups = self.column_filters(model)
+        # The action adds a job's former names itself.
+        lookups = self._conditions(model) | self.search.columns
         # The list adds its own state.
         lookups.pop("status", None)
         if not (self.search.has_only_columns and lookups.keys() <= _BULK_PARAMETERS.keys()):

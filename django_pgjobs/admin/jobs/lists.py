@@ -42,6 +42,7 @@ _INDEXED_HISTORY_COLUMNS: Final = (
     "status",
     "tenant_id",
     "job_name",
+    "job_name__in",
     "queue_name",
 )
 

@@ -25,6 +25,7 @@ from urllib.parse import parse_qs, urlsplit
 from django.db import models
 from django.db.models import Q
 
+from ...administration.job_names import with_former_names
 from ...observability.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_datetime, parse_id
 from ...states import JobStatus
@@ -131,7 +132,7 @@ class Search:
         )
         if self.phrase:
             condition |= self.phrase.condition(model, shows_payloads=shows_payloads)
-        return jobs.filter(condition, **self.columns)
+        return jobs.filter(condition, **with_former_names(self.columns))
 
     def describe(self) -> list[str]:
         """Return how each part of the text was understood."""

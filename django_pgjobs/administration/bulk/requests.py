@@ -30,6 +30,7 @@ from ..filters import (
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
+    list_former_names,
 )
 from ..operations.reasons import check_reason
 from .kinds import KINDS
@@ -81,6 +82,10 @@ def ask(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
     tenants = _matchable_tenants(actor, wanted)
+    options = dict(options or {})
+    # Stored, so that a deploy doesn't change which jobs the action selects.
+    if former_names := list_former_names(wanted):
+        options["former_names"] = former_names
     with transaction.atomic(using=get_connection().alias):
         entry = record(
             actor,
@@ -89,7 +94,7 @@ def ask(
             count=total,
             tenants=tenants,
             reason=reason,
-            details={"options": dict(options or {}), "pace": asdict(pace), "request": request_id},
+            details={"options": options, "pace": asdict(pace), "request": request_id},
         )
         row: BulkAct = BulkAct.objects.create(
             id=entry.pk,
@@ -97,7 +102,7 @@ def ask(
             asked_by=actor_name(actor),
             reason=reason,
             wanted=to_json(wanted),
-            options=dict(options or {}),
+            options=options,
             tenants=None if tenants is None else sorted(tenants),
             total=total,
             until_id=read_last_id(get_connection()),

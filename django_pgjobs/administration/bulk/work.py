@@ -105,5 +105,9 @@ def _find_next_jobs(act: BulkAct) -> FoundJobs:
         asked_at = act.asked_at.astimezone(UTC)
         wanted = replace(wanted, until=min(asked_at, wanted.until or asked_at))
     return wanted.find(
-        get_connection(), after_id=act.after_id, until_id=act.until_id, tenants=tenants
+        get_connection(),
+        after_id=act.after_id,
+        until_id=act.until_id,
+        tenants=tenants,
+        former_names=act.options.get("former_names", ()),
     )

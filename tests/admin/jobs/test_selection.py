@@ -14,10 +14,12 @@ from django.http import QueryDict
 
 from django_pgjobs.admin.jobs import list_page
 from django_pgjobs.admin.jobs.lists import LISTS_BY_STATE
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from tests import factories
-from tests.admin.conftest import url
+from tests.admin.conftest import noop, url
 from tests.admin.navigation import JOBS, follow, ids
 
 pytestmark = pytest.mark.django_db
@@ -30,6 +32,8 @@ FILTERS = [{"since": "day", "queue": "email"}, {"q": "order_id=1"}]
 MORE_FILTERS = [
     {"since": "day"},
     {"job": "tests.mail"},
+    {"job": "tests.renamed"},
+    {"q": "job:tests.renamed"},
     {"tenant": 0},
     {"tenant": 7, "q": "job:tests.mail"},
     {"q": f"batch:{BATCH}"},
@@ -66,10 +70,11 @@ def one_in_each_state(finished, **fields):
 @pytest.fixture
 def jobs():
     """Create three jobs for each tab. All were enqueued long ago, and one finished long ago."""
+    registry.add(JobDefinition(name="tests.renamed", function=noop, former_names=("tests.old",)))
     now = factories.server_now()
     old = {"created_at": now - 72 * HOUR}
     mail = old | {"job_name": "tests.mail", "queue_name": "email", "tenant_id": 7}
-    one_in_each_state(now, **old, payload={"order_id": 1})
+    one_in_each_state(now, **old, job_name="tests.old", payload={"order_id": 1})
     one_in_each_state(now, **mail, payload={"order_id": 1}, meta={"tags": ["vip"]})
     one_in_each_state(now - 48 * HOUR, **mail, payload={"order_id": 2}, batch_id=BATCH)
 
