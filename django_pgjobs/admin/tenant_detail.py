@@ -38,7 +38,7 @@ from .jobs.tables import visible_jobs, visible_rows
 from .schedules.list_page import read_schedules
 from .tenant_caps import CAP, PAUSE, RESUME, TenantConfirmation
 from .tenant_pages import settings_url
-from .tenant_removal import OFFBOARD
+from .tenant_removal import ERASE, OFFBOARD
 
 #: Rows per section.
 _SHOWN: Final = 10
@@ -201,7 +201,7 @@ def _find_buttons(
         actions["pause"] = PAUSE
     actions["cap"] = CAP
     if tenant:
-        actions["offboard"] = OFFBOARD
+        actions |= {"offboard": OFFBOARD, "erase": ERASE}
     return [
         (action.label, url)
         for name, action in actions.items()

@@ -1,4 +1,4 @@
-"""The confirmations for a tenant that leaves."""
+"""The confirmations that offboard a tenant and erase its data, on all shards."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from django import forms
 from django.http import HttpRequest
 
 from ..administration.access.actors import has_permission
+from ..administration.operations import CANCEL_JOB
+from ..administration.operations.erasure import ERASE_JOB
 from ..administration.operations.tenant_caps import CHANGE_TENANT
+from ..administration.operations.tenant_erasure import erase_tenant, preview_tenant
 from ..administration.operations.tenant_offboarding import OFFBOARD_PERMISSIONS, offboard_tenant
 from ..exceptions import OperationError
 from ..models import TenantConfig
@@ -21,6 +24,12 @@ from .tenant_caps import Tenant, TenantConfirmation
 
 #: How long a request waits for running jobs to stop.
 _TIMEOUT: Final = timedelta(seconds=10)
+
+
+class EraseForm(forms.Form):
+    """Asks for a required reason."""
+
+    reason = reason_field(required=True)
 
 
 class OffboardForm(forms.Form):
@@ -70,6 +79,46 @@ class _Offboard(TenantConfirmation):
         return not result.remaining, text % {"tenant": tenant.label}
 
 
+class _Erase(TenantConfirmation):
+    def is_allowed(self, request: HttpRequest) -> bool:
+        return super().is_allowed(request) and has_permission(request.user, CANCEL_JOB)
+
+    def may_change(
+        self, page: ExtraPagesAdmin, request: HttpRequest, config: TenantConfig | None
+    ) -> bool:
+        """Return True: an erasure leaves the tenant's settings alone."""
+        return True
+
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        effect = _(
+            "This cancels the tenant's jobs, deletes its schedules, and erases all that its jobs "
+            "stored. It can't be undone."
+        )
+        try:
+            found = preview_tenant(request.user, tenant.id)
+        except OperationError as error:
+            extent = str(error)
+        else:
+            counts = {"jobs": found.jobs, "schedules": found.schedules}
+            extent = _("Jobs: %(jobs)d. Schedules: %(schedules)d.") % counts
+        return Prompt(_("Erase the data of tenant %(tenant)s?"), [effect, extent], _("Erase data"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        result = erase_tenant(request.user, tenant.id, **data)
+        is_done = not (result.running or result.declared or result.kept_files or result.unreached)
+        if is_done:
+            text = _("The data of tenant %(tenant)s was erased.")
+        else:
+            text = _(
+                "The erasure of tenant %(tenant)s is incomplete. Run pgjobs_erase --tenant to see "
+                "what is left."
+            )
+        return is_done, text % {"tenant": tenant.label}
+
+
+ERASE: Final = _Erase(
+    permission=ERASE_JOB, label=gettext_lazy("Erase…"), form=EraseForm, is_dangerous=True
+)
 OFFBOARD: Final = _Offboard(
     permission=CHANGE_TENANT, label=gettext_lazy("Offboard…"), form=OffboardForm, is_dangerous=True
 )

@@ -72,6 +72,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         "pause": lambda: views.tenant_caps.PAUSE.view,
         "resume": lambda: views.tenant_caps.RESUME.view,
         "offboard": lambda: views.tenant_detail.OFFBOARD.view,
+        "erase": lambda: views.tenant_detail.ERASE.view,
         "cap": lambda: views.tenant_caps.CAP.view,
         "uncap": lambda: views.tenant_caps.UNCAP.view,
     }

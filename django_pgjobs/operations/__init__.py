@@ -64,7 +64,7 @@ from .jobs import (
     start_bulk_action,
     stop_bulk_action,
 )
-from .tenants import change_tenant, offboard_tenant, pause_tenant, resume_tenant
+from .tenants import change_tenant, erase_tenant, offboard_tenant, pause_tenant, resume_tenant
 
 __all__ = [
     "Actor",
@@ -95,6 +95,7 @@ __all__ = [
     "drain_worker",
     "enqueue",
     "erase",
+    "erase_tenant",
     "force_stop",
     "inspect_job",
     "move",

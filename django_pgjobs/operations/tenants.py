@@ -5,10 +5,12 @@ from __future__ import annotations
 from datetime import datetime
 from types import EllipsisType
 
-from ..administration.access.actors import Actor
+from ..administration.access.actors import Actor, require
 from ..administration.inputs import read_duration, read_time
-from ..administration.operations import tenant_caps, tenant_offboarding
+from ..administration.operations import tenant_caps, tenant_erasure, tenant_offboarding
+from ..administration.operations.erasure import ERASE_JOB, Erasure
 from ..administration.operations.tenant_offboarding import Offboarding
+from ..administration.tenant_inputs import resolve_tenant
 from ..parsing import Duration
 from ..parsing.tenants import Tenant
 
@@ -67,3 +69,15 @@ def offboard_tenant(
         dry_run=dry_run,
         reason=reason,
     )
+
+
+def erase_tenant(
+    tenant: Tenant, *, reason: str = "", user: Actor = None, all_files: bool = False
+) -> Erasure:
+    """Erase all that a tenant's jobs stored, cancel the unfinished ones, and delete its schedules.
+
+    Safe to repeat. ``all_files`` is as in ``erase``.
+    """
+    require(user, ERASE_JOB)
+    tenant_id = resolve_tenant(user, tenant)
+    return tenant_erasure.erase_tenant(user, tenant_id, reason=reason, all_files=all_files)

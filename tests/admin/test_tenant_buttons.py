@@ -6,9 +6,9 @@ import pytest
 from django.contrib.auth.models import Group
 
 from django_pgjobs import operations
-from django_pgjobs.models import ActiveJob, TenantConfig
+from django_pgjobs.models import ActiveJob, CompletedJob, TenantConfig
 from tests import factories
-from tests.admin.conftest import url
+from tests.admin.conftest import VIEW_ALL, url
 
 pytestmark = pytest.mark.django_db
 
@@ -73,6 +73,18 @@ def test_a_tenant_is_offboarded_from_its_page(admin_client):
     assert "Offboard…" not in buttons(admin_client, url("tenantconfig", "tenant") + "?tenant=0")
 
 
+def test_a_tenant_is_erased_from_its_page(admin_client):
+    for tenant in (7, 8):
+        factories.completed_job(tenant_id=tenant, payload={"name": "Anna"})
+    link = buttons(admin_client)["Erase…"]
+    assert "Jobs: 1." in admin_client.get(link).text
+
+    page = admin_client.post(link, {"reason": "Asked."}, follow=True)
+
+    assert "was erased" in page.text
+    assert CompletedJob.objects.get(payload={"name": "Anna"}).tenant_id == 8
+
+
 def test_jobs_without_a_tenant_do_not_count_as_one():
     for tenant in (0, 7):
         factories.pending_job(tenant_id=tenant)
@@ -85,7 +97,7 @@ def test_jobs_without_a_tenant_do_not_count_as_one():
 def test_a_viewer_has_no_button(viewer):
     assert buttons(viewer) == {}
     assert "Add a quota" not in viewer.get(PAGE).text
-    for page in ("pause", "resume", "offboard"):
+    for page in ("pause", "resume", "offboard", "erase"):
         assert viewer.post(url("tenantconfig", page) + "?tenant=7").status_code == 403
 
 
@@ -99,3 +111,10 @@ def test_the_first_settings_and_a_quota_are_added_for_the_named_tenant(admin_cli
         admin_client.get(context["quota_url"]).context["adminform"].form["tenant_id"].value()
         == "7"
     )
+
+
+def test_offboarding_needs_more_than_the_permission_to_change_settings(client_of):
+    settings = ("add_tenantconfig", "change_tenantconfig", "delete_tenantconfig")
+    client = client_of(*VIEW_ALL, *settings, "cancel_job")
+
+    assert list(buttons(client)) == ["Pause…", "Change cap…"]

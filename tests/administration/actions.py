@@ -25,6 +25,7 @@ from django_pgjobs.administration.operations import (
     schedules,
     steps,
     tenant_caps,
+    tenant_erasure,
     tenant_offboarding,
     workers,
 )
@@ -137,6 +138,9 @@ ACTS = {
     ),
     "offboard_tenant": lambda who: tenant_offboarding.offboard_tenant(
         who, factories.pending_job(tenant_id=10).tenant_id
+    ),
+    "erase_tenant": lambda who: tenant_erasure.erase_tenant(
+        who, factories.dead_job(tenant_id=13).tenant_id
     ),
     "reassign": lambda who: reassignments.reassign(who, [factories.pending_job().pk], 11),
     "reassign_matching": lambda who: (

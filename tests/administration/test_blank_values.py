@@ -71,6 +71,7 @@ CALLS = {
         lambda blank: erase(tag=NOBODY, text=blank),
         lambda blank: erase(tag=blank, text=NOBODY),
     ],
+    "erase_tenant": [ops.erase_tenant],
     "offboard_tenant": [ops.offboard_tenant],
     "pgjobs_tenant": [lambda blank: run("pgjobs_tenant", str(blank), offboard=True)],
     "pgjobs_cancel": job_command("pgjobs_cancel"),

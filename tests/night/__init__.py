@@ -130,6 +130,7 @@ class Night:
             "confirm pause tenant": "tenantconfig/pause/?tenant=200",
             "confirm resume tenant": "tenantconfig/resume/?tenant=1",
             "confirm offboard": "tenantconfig/offboard/?tenant=200",
+            "confirm erase tenant": "tenantconfig/erase/?tenant=200",
             "confirm drain": "jobworker/drain/?id=jobs-1:4401:a1b2",
             "confirm priority": f"activejob/{pending}/priority/",
             "confirm force stop": f"activejob/{self.jobs['running']}/force-stop/",

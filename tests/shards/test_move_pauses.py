@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
+from django.utils import timezone
 
 from django_pgjobs import Limit
 from django_pgjobs.definitions.arguments.encryption import encrypt_arguments, new_key
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.models import ActiveJob
-from django_pgjobs.operations import TenantMove, change_limit
+from django_pgjobs.models import ActiveJob, TenantConfig
+from django_pgjobs.operations import TenantMove, change_limit, change_tenant, pause_tenant
 from django_pgjobs.shards import on_shard
 from django_pgjobs.testing import run_jobs
 
@@ -46,6 +49,16 @@ def change_on_source(name, **options):
     """Change a limit, as before the target was added."""
     with on_shard("eu"):
         change_limit(name, **options)
+
+
+def test_a_paused_tenant_keeps_its_cap_and_the_end_of_its_pause(move):
+    change_tenant(ABROAD, cap=5)
+    pause_tenant(ABROAD, until=timezone.now() + timedelta(hours=1))
+
+    move()
+
+    config = TenantConfig.objects.using("home").get()
+    assert (config.is_paused, config.cap, bool(config.paused_until)) == (True, 5, True)
 
 
 def exports_run():

@@ -59,7 +59,7 @@ class Offboarding:
 
     Attributes:
         schedules: the names of the deleted schedules.
-        cancelled: the ids of the jobs that were cancelled.
+        cancelled: the ids of the cancelled jobs, and of the hooks that their ends enqueued.
         remaining: the ids of the jobs that hadn't ended by the timeout. If there are any, the
             tenant is still paused and has its settings. Offboard it again later.
     """
