@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 import sys
 from itertools import takewhile
+from math import inf
 from typing import Final
 
+from charset_normalizer import from_bytes
 from django.core.management.base import CommandError
 
 BYTE_ORDER_MARK: Final = "\ufeff"
 
-#: UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
-_ENCODINGS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32-le",
-    codecs.BOM_UTF32_BE: "utf-32-be",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-    codecs.BOM_UTF8: "utf-8",
-}
+#: In order of preference. With more candidates, short Windows-1252 files are often misread.
+_ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
+
+#: Windows-1252 text that the library finds messier than this is probably in another code page.
+_MAX_CHAOS: Final = 0.2
 
 #: str.splitlines() would also split at characters that a value may contain, such as U+2028.
 _LINE_END: Final = re.compile(r"\r\n?|\n")
@@ -33,24 +31,23 @@ def read_lines(prompt: str, *, until_empty_line: bool = False) -> list[str]:
     Raises:
         CommandError: the input can't be decoded.
     """
-    try:
-        if sys.stdin.isatty():
-            sys.stderr.write(f"{prompt}\n")
-            typed = iter(sys.stdin.readline, "")
-            text = "".join(takewhile(str.strip, typed) if until_empty_line else typed)
-        else:
-            text = _read_redirected()
-    except UnicodeDecodeError as error:
-        raise CommandError(
-            f"Standard input is not valid {error.encoding}: {error.reason}. Save it as UTF-8."
-        ) from None
+    if sys.stdin.isatty():
+        sys.stderr.write(f"{prompt}\n")
+        typed = iter(sys.stdin.readline, "")
+        text = "".join(takewhile(str.strip, typed) if until_empty_line else typed)
+    elif hasattr(sys.stdin, "buffer"):
+        text = _decode(sys.stdin.buffer.read())
+    else:
+        text = sys.stdin.read()
     # Concatenated files have a mark each.
     return [line.lstrip(BYTE_ORDER_MARK) for line in _LINE_END.split(text)]
 
 
-def _read_redirected() -> str:
-    if not hasattr(sys.stdin, "buffer"):
-        return sys.stdin.read()
-    data = sys.stdin.buffer.read()
-    marked = (encoding for mark, encoding in _ENCODINGS.items() if data.startswith(mark))
-    return data.decode(next(marked, sys.stdin.encoding))
+def _decode(data: bytes) -> str:
+    # Not best(), which takes some short UTF-8 texts, such as "b=°", for Windows-1252.
+    matches = from_bytes(data, cp_isolation=_ENCODINGS, threshold=inf, preemptive_behaviour=False)
+    match = min(matches, key=lambda match: _ENCODINGS.index(match.encoding), default=None)
+    is_garbled = match is not None and match.encoding == "cp1252" and match.chaos > _MAX_CHAOS
+    if match is None or is_garbled or "\0" in str(match):
+        raise CommandError("The encoding of standard input is unclear. Save it as UTF-8.")
+    return str(match)

@@ -1,4 +1,4 @@
-"""Commands read standard input with any byte order mark and line end."""
+"""Commands read standard input as people save and type it."""
 
 from __future__ import annotations
 
@@ -50,6 +50,59 @@ def test_arguments_may_follow_a_mark(pipe, text):
     assert enqueued(collect) == [{"a": 1, "b": "x\u2028y"}]
 
 
+@pytest.mark.parametrize(
+    ("value", "encoding"),
+    [
+        ("Renée Sørensen", "cp1252"),
+        ("Renée Sørensen", "utf-16"),
+        ("°", "utf-8"),
+        ("MüllerJosé", "utf-8"),
+        ("Zoë charset=windows-1252", "utf-8"),
+    ],
+)
+def test_the_encoding_comes_from_the_bytes_and_utf_8_is_preferred(pipe, value, encoding):
+    pipe(f"a=1\nname={value}", encoding)
+
+    run("pgjobs_enqueue", collect.name, "-")
+
+    assert enqueued(collect) == [{"a": 1, "name": value}]
+
+
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [
+        ('name="Ann Lee"', "Ann Lee"),
+        ("  name = 'Order #12'  # For Ann.", "Order #12"),
+        ("name=Ann O'Brien  ", "Ann O'Brien"),
+        ('name=" 7 "', " 7 "),
+        ('name="7"', "7"),
+        ("name=#fff", "#fff"),
+        ("name=${HOME}", "${HOME}"),
+        (r'name="${HOME} C:\new \"x\""', r'${HOME} C:\new "x"'),
+    ],
+)
+def test_quotes_and_comments_are_no_part_of_a_value(pipe, declare, line, value):
+    @declare
+    def greet(*, name: str | int, seats: int): ...
+
+    pipe(f'# Arguments\nseats="2"\n{line}\n')
+
+    run("pgjobs_enqueue", greet.name, "-")
+
+    assert enqueued(greet) == [{"name": value, "seats": 2}]
+
+
+@pytest.mark.parametrize("value", ["Order #12", " # None yet.", '"Order', '"Order" 12'])
+def test_an_ambiguous_line_is_refused_without_quoting_it(pipe, value):
+    pipe(f"a=1\nnote={value}")
+
+    with pytest.raises(CommandError, match="Line 2") as caught:
+        run("pgjobs_enqueue", collect.name, "-")
+
+    assert "Order" not in str(caught.value)
+    assert not ActiveJob.objects.exists()
+
+
 def test_a_confirmation_may_follow_a_mark(pipe):
     collect.enqueue()
     pipe("yes\r\n", "utf-8-sig")
@@ -60,11 +113,17 @@ def test_a_confirmation_may_follow_a_mark(pipe):
 
 
 @pytest.mark.parametrize(
-    ("text", "message"), [("bob@x\nzoë@x", "utf-8"), ("bob@x\nx", "Line 2"), ("\n", "no text")]
+    ("text", "encoding", "message"),
+    [
+        ("bob@x\nИван Петров", "cp1251", "UTF-8"),  # noqa: RUF001
+        ("bob@x", "utf-16-le", "UTF-8"),
+        ("bob@x\nx", "ascii", "Line 2"),
+        ("\n", "ascii", "no text"),
+    ],
 )
-def test_a_faulty_list_erases_nobody(pipe, text, message):
+def test_a_faulty_list_erases_nobody(pipe, text, encoding, message):
     collect.enqueue(to="bob@x")
-    pipe(text, "latin-1")
+    pipe(text, encoding)
 
     with pytest.raises(CommandError, match=message):
         run("pgjobs_erase", "--text=-")

@@ -7,6 +7,7 @@ The job's arguments are given as *entries*. Each is ``name=value``, a JSON objec
 from __future__ import annotations
 
 import re
+import shlex
 from argparse import ArgumentParser
 from collections.abc import Callable
 from contextlib import suppress
@@ -120,7 +121,28 @@ def _expand_standard_input(argument: Any) -> list[Any]:
         raise CommandError("Standard input has no arguments.")
     if text.lstrip().startswith("{"):
         return [text]
-    return [line for line in lines if line.strip()]
+    numbered = enumerate(map(str.strip, lines), 1)
+    return [_read_line(number, line) for number, line in numbered if line and line[0] != "#"]
+
+
+def _read_line(number: int, line: str) -> str | dict[str, str]:
+    """Return the entry on a line of standard input. Only a quoted value can have a comment."""
+    name, sign, value = line.partition("=")
+    name = name.strip()
+    if not value.lstrip().startswith(("'", '"')):
+        if re.search(r"\s#", value):
+            raise CommandError(
+                f"Line {number}: '#' could be text, or start a comment. Put the value in quotes."
+            )
+        return f"{name}{sign}{value.lstrip()}"
+    try:
+        (text,) = shlex.split(value, comments=True)
+    except ValueError:
+        raise CommandError(
+            f"Line {number}: the value starts with a quote, so all of it must be inside one pair."
+        ) from None
+    # As a string in JSON, it stays text unless the parameter has another type.
+    return {name: text}
 
 
 def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:
