@@ -1,13 +1,16 @@
-"""A bulk retry obeys every field of its form."""
+"""A bulk retry obeys every field of its form, acts once, and reports what became of its jobs."""
 
 from __future__ import annotations
 
 import pytest
+from django.utils.html import strip_tags
 
+from django_pgjobs import operations
 from django_pgjobs.administration import bulk
 from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob
 from tests import factories
 from tests.admin.conftest import agree, url
+from tests.admin.walking import open_form
 
 pytestmark = pytest.mark.django_db
 
@@ -68,3 +71,29 @@ def test_without_a_tolerance_all_jobs_are_retried_at_once(operator):
     retry(operator, 11, pace="all")
 
     assert ActiveJob.objects.count() == 11
+
+
+def test_after_a_double_click_one_stop_ends_the_retry(operator):
+    factories.CompletedJobFactory.create_batch(3, status="dead")
+    form = open_form(operator, url("completedjob", "redrive"))
+
+    first, second = (
+        form.post(operator, reason="Fixed.", pace="all", rate="0.01") for _ in range(2)
+    )
+    open_form(operator, second.url).post(operator)
+
+    assert first.url == second.url
+    assert BulkAct.objects.get().stopped == {"by": operator.user.username}
+
+
+def test_the_progress_page_counts_each_job_of_a_trial_once(operator):
+    page = retry(operator, 6, pace="trial").wsgi_request.path
+    ActiveJob.objects.update(status="failed", attempt=1)
+    backing_off = strip_tags(operator.get(page).text)
+    operations.cancel(ActiveJob.objects.values_list("pk", flat=True))
+    work_through()
+    cancelled = strip_tags(operator.get(page).text)
+
+    assert "0 dead, 5 retrying, 0 cancelled or deleted, 0 without" in backing_off
+    assert "0 dead, 0 retrying, 5 cancelled or deleted, 0 without" in cancelled
+    assert ("died again" in cancelled, "failed again" in cancelled) == (False, False)
