@@ -40,11 +40,13 @@ def test_an_erasure_finds_the_argument_under_its_current_name(make):
     make(upcast=rename)
     old_job(ANN)
     old_job(ANN, create=completed_job)
+    # The hook of a job that has since been deleted.
+    completed_job(payload={"email": ANN, "copy": ""}, meta={"older_job": ["greet", 1]})
     other = old_job("bob@example.com", copy=ANN)
 
     done = erase(Person(arguments={"address": ANN}))
 
-    assert (done.jobs, done.uncertain) == (2, [])
+    assert (done.jobs, done.uncertain) == (3, [])
     assert ActiveJob.objects.get() == other
 
 

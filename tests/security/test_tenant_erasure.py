@@ -169,6 +169,13 @@ def test_a_doubtful_request_changes_nothing(arguments, problem):
     assert (ActiveJob.objects.count(), AuditEntry.objects.count()) == (3, 0)
 
 
+def test_a_schedule_that_the_code_declares_leaves_the_erasure_incomplete():
+    factories.CronScheduleFactory(name="digest", owner="project", tenant_id=7)
+
+    with pytest.raises(CommandError, match="digest"):
+        call_command("pgjobs_erase", tenant=7)
+
+
 def test_a_dry_run_counts_the_jobs_and_schedules_of_a_named_tenant():
     noop.using(tenant="acme").enqueue()
     noop.enqueue()

@@ -120,9 +120,8 @@ class Erasure:
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
         uncertain: what was left alone because it may be someone else's, as in "job 7". It has the
-            text inside a longer one, has the value in an object's ``id`` or ``pk``, has it by
-            position in a task whose code is missing, or descends from a tagged job through a
-            unique one.
+            text inside a longer one, has the value in an object's ``id`` or ``pk``, in a
+            cursor or under an unknown name, or descends from a tagged job through a unique one.
         uncertain_records: the same for rows outside of jobs and schedules. Each is named by its
             table, and its id if it has one, as in "admin_audit_log 7".
         kept_files: argument files of erased jobs that another installation may have written, as

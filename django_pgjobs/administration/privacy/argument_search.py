@@ -25,6 +25,8 @@ from ...definitions.arguments.task_arguments import KWARGS
 from ...definitions.attempts.typed_results import is_typed
 from ...definitions.django_tasks import positional_values
 from ...definitions.registry import registry
+from ...models import CronSchedule
+from ...schema.job_meta import OLDER_JOB
 from ...states import EVENT_JOBS
 from .field_search import FieldSearch, Verdict
 from .spellings import Spellings
@@ -70,6 +72,8 @@ class ArgumentSearch:
 
     def list_version_conditions(self, rows: QuerySet[Any]) -> Iterator[Q]:
         """Yield conditions that select the rows with arguments of an earlier version."""
+        if rows.model is not CronSchedule:
+            yield Q(meta__has_key=OLDER_JOB)
         for name in rows.order_by().values_list("job_name", flat=True).distinct():
             definition = self._load_definition(name)
             if definition and definition.payload_version > 1:
@@ -101,19 +105,22 @@ class ArgumentSearch:
 
     def _upcast(self, payload: Any, row: Any, subject: Subject) -> dict[str, Any]:
         """Return the arguments of an earlier version under their current names."""
-        definition = self._load_definition(row.job_name) if self._wanted else None
-        if not (definition and isinstance(payload, dict)):
+        if not (self._wanted and isinstance(payload, dict)):
             return {}
-        if row.payload_version >= definition.payload_version:
+        # The hook of an older job has that job's arguments.
+        meta = getattr(row, "meta", None) or {}
+        name, version = meta.get(OLDER_JOB) or (row.job_name, row.payload_version)
+        definition = self._load_definition(name)
+        if definition is None or version >= definition.payload_version:
             return {}
         # The project's upcast may raise anything.
         with suppress(Exception):
             if definition.upcast:
-                current = definition.upcasted(decode_stored(payload), row.payload_version)
+                current = definition.upcasted(decode_stored(payload), version)
                 return dict(json.loads(encode_value(current, "arguments")))
         # Nothing says what an argument that the handler doesn't have is called today.
         former_names = payload.keys() - definition.call_signature.parameters.keys()
-        self._doubt_unnamed([payload[name] for name in former_names], subject)
+        self._doubt_unnamed([payload[former] for former in former_names], subject)
         return {}
 
     def _doubt_unnamed(self, values: Sequence[Any], subject: Subject) -> None:

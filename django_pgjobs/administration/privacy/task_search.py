@@ -189,9 +189,14 @@ def _read_arguments(value: Any) -> Iterator[tuple[str | None, Any]]:
             if str(task) not in registry:
                 yield from ((None, argument) for argument in args)
         case {"task": task, "args": args, "kwargs": kwargs}:
-            # Ignore the positional arguments of a signature unless it is immutable. Celery may put
-            # a result before them, and guessing their names could erase someone else's data.
-            yield from _read_arguments(_Call(task, args if value.get("immutable") else (), kwargs))
+            if value.get("immutable"):
+                yield from _read_arguments(_Call(task, args, kwargs))
+            else:
+                # Celery may put a result before the positional arguments, and guessing their names
+                # could erase someone else's data.
+                yield from _read_arguments(_Call(task, (), kwargs))
+                if isinstance(args, list | tuple):
+                    yield from ((None, argument) for argument in args)
 
 
 def _call_fields(value: Any) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from kombu.serialization import prepare_accept_content
 from kombu.utils import json
 from kombu.utils.imports import symbol_by_name
 
-from ...definitions.attempts.context import JobContext, claimed_meta
+from ...definitions.attempts.context import JobContext, claimed_meta, encrypts_values, running_job
 from ...observers import observing
 from .. import internals
 from ..bookkeeping import note_body_ended
@@ -37,6 +37,9 @@ from ..messages import find_task_id, read_call
 from ..runs import TaskRun, current_run, raise_final_error, revocation_outcome
 
 _celery_logger: Final = logging.getLogger("celery.worker.strategy")
+
+#: What the tracer's line about a task's end has of its arguments, its result and its error.
+_PRIVATE_FIELDS: Final = frozenset({"args", "kwargs", "return_value", "exc", "traceback"})
 
 HOSTNAME: Final = f"celery@{socket.gethostname()}"
 
@@ -208,3 +211,18 @@ def report_undecodable(
     request = call and Context({**call.headers, **call.embed, "args": (), "kwargs": {}})
     # Errbacks would run with arguments from a message that was refused.
     backend.mark_as_failure(task_id, error, request=request, call_errbacks=False)
+
+
+def _hide_encrypted(record: logging.LogRecord) -> bool:
+    """A log filter: keep an encrypted task's values out of the tracer's line. Pass all records."""
+    context = running_job()
+    if context is not None and internals.is_outcome_record(record) and encrypts_values(context):
+        # The record's arguments are the same dict.
+        data = vars(record)["data"]
+        data |= dict.fromkeys(_PRIVATE_FIELDS.intersection(data), "[encrypted]")
+        # The worker logs the error itself, after masking it.
+        record.exc_info = None
+    return True
+
+
+logging.getLogger("celery.app.trace").addFilter(_hide_encrypted)

@@ -212,7 +212,10 @@ class Command(ShardCommand):
         return previewed.jobs
 
     def _warn_of_leftovers(self, result: Erasure) -> None:
-        """Warn of data that may remain, but doesn't make the command fail."""
+        """Warn of data that may remain."""
+        # The error names the first.
+        for problem in result.lost_files[1:]:
+            self.warn(problem)
         if result.tenant_keys:
             self.warn(
                 f"Jobs that lost only their tenant's key: {result.tenant_keys:,}. To erase all of "
@@ -222,18 +225,10 @@ class Command(ShardCommand):
             self.warn(
                 f"Not searched: {', '.join(result.unreached)}. Erase the data there yourself."
             )
-        if result.undecoded:
-            self.warn(
-                f"{len(result.undecoded)} Celery tasks, such as {result.undecoded[0]}, can't be "
-                "decoded and were searched only as raw text. Run this command again with their "
-                "serializer, or delete them with pgjobs_purge. --json lists them all."
-            )
 
     def _require_complete(self, result: Erasure) -> None:
         """Raise CommandError if the operator has to do more to finish the erasure."""
         if result.lost_files:
-            for problem in result.lost_files[1:]:
-                self.warn(problem)
             raise CommandError(
                 f"{result.lost_files[0]} A lost file can't be searched. Restore it, or delete its "
                 "job with pgjobs_purge, and run this command again."
@@ -255,6 +250,17 @@ class Command(ShardCommand):
                 "be another installation's. In a copy of the database, leave them. After a "
                 "restore or a move, run this command again with --all-files."
             )
+        if result.undecoded:
+            raise CommandError(
+                f"{len(result.undecoded)} Celery tasks, such as {result.undecoded[0]}, can't be "
+                "decoded and were searched only as raw text. Run this command again with their "
+                "serializer, or delete them with pgjobs_purge. --json lists them all."
+            )
+        if result.declared:
+            raise CommandError(
+                f"These schedules are declared in code: {', '.join(result.declared)}. Change or "
+                "remove them there, run migrate, and run this command again."
+            )
         if doubts := result.uncertain + result.uncertain_records:
             raise CommandError(_describe_doubts(doubts))
 
@@ -272,7 +278,7 @@ def _describe_doubts(names: list[str]) -> str:
     return (
         f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
         "have the text inside a longer one or split differently, have the value in an object's "
-        "id or among other people's, have it by position in a task whose code is missing, or "
+        "id or among other people's, have it under an unknown name or in a cursor, or "
         "descend from a tagged job through a unique job. Look at the jobs in the admin, and "
         "erase this person's with another --argument or a longer --text, or delete them with "
         "pgjobs_purge. If the rest are other people's, you are done."
@@ -422,8 +428,6 @@ def _format_erasure(erasure: Erasure) -> Iterator[str]:
     yield f"schedules deleted: {erasure.schedules}"
     yield f"audit log entries erased: {erasure.entries}"
     yield from (f"file kept: {name}" for name in erasure.kept_files)
-    if erasure.declared:
-        yield f"schedules to change in the code that declares them: {', '.join(erasure.declared)}"
 
 
 def argument(value: str | tuple[str, Any] | Mapping[str, Any]) -> dict[str, Any]:

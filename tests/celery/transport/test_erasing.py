@@ -11,7 +11,7 @@ from uuid import uuid4
 
 import pytest
 from celery import chord, group
-from django.core.management import call_command
+from django.core.management import CommandError, call_command
 from kombu import serialization
 from kombu.utils import json
 
@@ -229,16 +229,16 @@ class TestFinding:
         assert erased(text="Zoë Li") == 1
         assert not (tmp_path / "made").exists()
 
-    def test_an_unknown_serializer_is_reported(self, capsys):
+    def test_an_unknown_serializer_is_reported(self):
         serialization.register("gone", lambda value: b"???", None, "application/x-gone", "binary")
         tasks.keep.apply_async(serializer="gone")
         serialization.unregister("gone")
         job = ActiveJob.objects.get()
         tasks.keep.delay("Malcolm")
 
-        call_command("pgjobs_erase", "--text", "Malcolm", "--no-input")
+        with pytest.raises(CommandError, match=f"job {job.pk}"):
+            call_command("pgjobs_erase", "--text", "Malcolm", "--no-input")
 
-        assert f"job {job.pk}" in capsys.readouterr().err
         assert tables_with("Malcolm") == []
 
 

@@ -6,6 +6,7 @@ from uuid import uuid4
 
 import pytest
 from celery import Celery
+from django.core.management import CommandError, call_command
 
 from django_pgjobs.administration.operations.erasure import Person, preview
 from django_pgjobs.celery.running.definitions import register
@@ -52,6 +53,25 @@ def test_the_page_names_positional_arguments(remind, admin_client):
     page = admin_client.get(url("activejob", "change", ActiveJob.objects.get().pk))
 
     assert page.context["arguments"] == [("customer", "1"), ("order_id", "42")]
+
+
+def test_an_erasure_reports_a_later_step_only_if_it_has_the_value(remind):
+    (remind.s(1, 2) | remind.s(42)).delay()
+    doubtful = ActiveJob.objects.get()
+    (remind.s(1, 2) | remind.s(7)).delay()
+
+    seen = preview(Person(arguments={"order_id": 42}))
+
+    assert (seen.jobs, seen.uncertain) == (0, [f"job {doubtful.pk}"])
+
+
+def test_an_erasure_fails_if_it_cannot_decode_a_task(remind):
+    remind.delay(1, 7)
+    call_command("pgjobs_erase", "--argument=order_id=42")
+    ActiveJob.objects.update(payload=ActiveJob.objects.get().payload | {"body": "?"})
+
+    with pytest.raises(CommandError, match="can't be decoded"):
+        call_command("pgjobs_erase", "--argument=order_id=42")
 
 
 def test_an_erasure_reports_an_unknown_task_only_if_it_has_the_value(remind):
