@@ -10,6 +10,7 @@ from django.core.management import call_command
 from django.db import connection
 
 from django_pgjobs import operations
+from django_pgjobs.definitions.arguments.encryption import encrypt_arguments, new_key
 from django_pgjobs.definitions.declarations import list_declarations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -159,3 +160,16 @@ def test_an_old_job_that_is_no_hook_keeps_an_argument_that_upcast_forgot(declare
     run_jobs(raise_errors=False)
 
     assert not CompletedJob.objects.filter(status="completed").exists()
+
+
+def test_a_hook_gets_a_renamed_argument_that_is_encrypted(declare, fail_old_job, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+
+    @declare
+    def mark_failed(*, doc):
+        return doc
+
+    payload = encrypt_arguments({"document": 7}, ["document"], job_name="extract", tenant_id=0)
+    fail_old_job(mark_failed, payload=payload)
+
+    assert [run.result for run in run_jobs()] == [7]

@@ -186,7 +186,7 @@ def test_a_count_says_when_it_was_cut_off(monkeypatch, create, wanted):
     monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 1)
     monkeypatch.setattr(previews, "COUNT_AT_MOST", 2)
     monkeypatch.setattr(previews, "_SECONDS", 3600)
-    for tenant in range(3):
+    for tenant in range(1, 4):
         create(tenant_id=tenant)
 
     seen = previews.count_jobs(None, wanted)
@@ -221,7 +221,7 @@ def test_a_preview_covers_all_pages_and_shows_the_newest_jobs(monkeypatch):
 
     seen = operations.preview_bulk_action(UnsuccessfulFilter(status="cancelled"))
 
-    assert (seen.samples, seen.skipped, seen.tenants) == (jobs[1:], {forecasts.ERASED: 3}, 1)
+    assert (seen.samples, seen.skipped, seen.tenants) == (jobs[1:], {forecasts.ERASED: 3}, 0)
     assert (seen.is_complete, seen.is_checked) == (True, True)
 
 
