@@ -24,6 +24,7 @@ from django_pgjobs.states import SETTLE
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo, noop
+from tests.celery.transport.roles import acting_as
 from tests.management.calls import answer
 
 from .markers import SETTINGS, plant, plant_in_celery
@@ -86,7 +87,8 @@ def test_no_table_keeps_anything_and_no_other_tenant_loses_anything(settings, de
     of_other = {row for row in read_tables() if any(mark in row[1] for mark in marks)}
     assert len(tables_with(MARKER)) > len(DATA_LOCATIONS) / 2
 
-    call_command("pgjobs_erase", f"--tenant={ACME}")
+    with acting_as("admin"):
+        call_command("pgjobs_erase", f"--tenant={ACME}")
 
     left = [text for _table, text in read_tables() if MARKER in text]
     # All tenants share these keys.
