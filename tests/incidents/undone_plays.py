@@ -32,7 +32,8 @@ def test_jobs_expire_in_a_mistyped_queue(site, on_call, worker):
 
     problem = on_call.paged("in queue 'emial' expired")
     assert "Did you mean 'email'?" in problem.text
-    on_call.press(problem, "Retry…", reason="A typo", pace="all")
+    # No worker serves the queue, so a retry that waits for results would stay at its first jobs.
+    on_call.press(problem, "Retry…", reason="A typo", pace="all", stops="")
     on_call.wait(lambda: on_call.count("pending") == 30, "the redrive")
     site.run(*on_call.command(problem, "pgjobs_move")[:-1], "email", "--no-input")
 
