@@ -6,6 +6,7 @@ import csv
 import io
 import re
 from collections.abc import Iterator
+from math import inf
 from typing import Any, Final, TypedDict
 
 from charset_normalizer import from_bytes
@@ -19,8 +20,11 @@ COLUMNS: Final[dict[str, forms.Field]] = {
     "price": forms.DecimalField(min_value=0, max_digits=8, decimal_places=2),
 }
 
-#: With more candidates, short Windows-1252 files are often misread.
+#: In order of preference. With more candidates, short Windows-1252 files are often misread.
 ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
+
+#: Almost any bytes are valid Windows-1252. Above this score, they don't look like text.
+MAX_CHAOS: Final = 0.2
 
 
 class Row(TypedDict):
@@ -33,12 +37,9 @@ class Row(TypedDict):
 
 def read_products(content: bytes) -> list[Row]:
     """Return the required cells of each row. The import's jobs validate their values."""
-    text = from_bytes(content, cp_isolation=ENCODINGS).best()
-    if text is None or "\0" in str(text):
-        raise ValidationError('Save the file as "CSV UTF-8".')
     rows = []
     sku_lines: dict[str, int] = {}
-    for line, found in _read_rows(str(text)):
+    for line, found in _read_rows(_decode(content)):
         cells = {name: " ".join(found.get(name, "").split()) for name in COLUMNS}
         cells["price"] = _plain(cells["price"])
         rows.append(Row(line=line, sku_line=sku_lines.setdefault(cells["sku"], line), cells=cells))
@@ -63,6 +64,17 @@ def clean_row(row: Row) -> dict[str, Any]:
             [f"Line {row['line']}, {column}: {error}" for column, error in errors.items()]
         )
     return values
+
+
+def _decode(content: bytes) -> str:
+    # The library's own ranking takes some short UTF-8 files for Windows-1252.
+    matches = from_bytes(
+        content, cp_isolation=ENCODINGS, threshold=inf, preemptive_behaviour=False
+    )
+    match = min(matches, key=lambda match: ENCODINGS.index(match.encoding), default=None)
+    if not match or "\0" in str(match) or (match.encoding == "cp1252" and match.chaos > MAX_CHAOS):
+        raise ValidationError('Save the file as "CSV UTF-8".')
+    return str(match)
 
 
 def _read_rows(text: str) -> Iterator[tuple[int, dict[str, str]]]:

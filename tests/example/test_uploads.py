@@ -60,7 +60,10 @@ def test_the_sample_files_have_the_same_products(name):
     ]
 
 
-@pytest.mark.parametrize("name", ["抹茶", "Żółta herbata", "Чай", "🍵" * 20, "½ × ¾″"])
+@pytest.mark.parametrize(
+    "name",
+    ["抹茶", "Żółta herbata", "Чай", "🍵" * 20, "½ × ¾″", "MüllerJosé", "°", "é charset=cp1252"],
+)
 def test_utf_8_is_not_mistaken_for_windows_1252(name):
     (cells,) = read_cells(f"sku,name,price\nTEA,{name},1".encode())
 
