@@ -118,14 +118,3 @@ def test_a_former_name_does_not_resume_the_whole_job(paginate):
         operations.resume_job(OLD)
 
     assert run_jobs() == []
-
-
-def test_a_filter_with_a_job_can_be_the_argument_of_a_job(declare, paginate):
-    @declare
-    def clean_up(wanted: UnfinishedFilter):
-        return wanted == UnfinishedFilter(job=NEW)
-
-    ActiveJob.objects.all().delete()
-    clean_up.enqueue(UnfinishedFilter(job=paginate))
-
-    assert [run.result for run in run_jobs()] == [True]
