@@ -9,7 +9,15 @@ from ..observability.status import disruptions
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
-from . import errors, tenant_caps, tenant_detail, tenant_pages, tenant_search, worker_pages
+from . import (
+    errors,
+    tenant_caps,
+    tenant_detail,
+    tenant_pages,
+    tenant_removal,
+    tenant_search,
+    worker_pages,
+)
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, tenancy, tenant_labels, timeouts
 from .confirmations import bulk
@@ -76,6 +84,7 @@ __all__ = [
     "tenant_detail",
     "tenant_labels",
     "tenant_pages",
+    "tenant_removal",
     "tenant_search",
     "timeouts",
     "waiting_runs",

@@ -36,6 +36,7 @@ class Mutant(NamedTuple):
 ARGUMENTS = "administration/access/test_tenant_arguments.py::test_"
 BATCHES = "admin/test_cancelled_batches.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
+BUTTONS = "admin/test_tenant_buttons.py::test_"
 DIRECT = "admin/confirmations/test_direct_actions.py::test_"
 EDITS = "admin/common/test_edits.py::test_"
 HOLDS = "admin/overview/test_holds.py::test_"
@@ -542,7 +543,7 @@ MUTANTS = {
         "admin/common/edits.py",
         "merged[field.html_name] = field.stored_text",
         "pass",
-        EDITS + "saving_a_weight_keeps_a_colleagues_pause",
+        EDITS + "saving_a_weight_keeps_a_colleagues_cap",
     ),
     "a conflict that is saved": Mutant(
         "admin/common/edits.py",
@@ -621,6 +622,18 @@ MUTANTS = {
         "entries = entries.filter(tenants__within=sorted(tenants))",
         "pass",
         "admin/jobs/test_clones.py::test_a_clone_for_another_tenant_is_not_revealed",
+    ),
+    "offboarding without its permissions": Mutant(
+        "admin/tenant_removal.py",
+        "all(has_permission(request.user, name) for name in OFFBOARD_PERMISSIONS)",
+        "True",
+        BUTTONS + "offboarding_needs_more_than_the_permission_to_change_settings",
+    ),
+    "erasing a tenant without its permission": Mutant(
+        "admin/tenant_removal.py",
+        "permission=ERASE_JOB",
+        'permission="django_pgjobs.view_tenantconfig"',
+        BUTTONS + "offboarding_needs_more_than_the_permission_to_change_settings",
     ),
 }
 

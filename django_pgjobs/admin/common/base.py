@@ -75,7 +75,7 @@ SINGLE_VALUE_PARAMETERS: Final = frozenset(
         ),
         *("job", "queue", "tenant", "batch", "status", "fingerprint", "since", "until"),
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
-        *("key", "value", "what", "who", "resume", "all", "error_classes", "fault"),
+        *("key", "value", "what", "who", "resume", "all", "error_classes", "fault", "run_hooks"),
         *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
         *_LIMIT_FIELDS,
     }

@@ -17,14 +17,18 @@ from tests.fixtures.workers import wait_until
 
 
 @pytest.mark.quick
-def test_saving_a_weight_keeps_a_colleagues_pause(operator):
+@pytest.mark.parametrize("cap", [0, 5])
+def test_saving_a_weight_keeps_a_colleagues_cap(operator, cap):
     TenantConfig.objects.create(tenant_id=3)
     form = open_form(operator, url("tenantconfig", "change", 3))
-    TenantConfig.objects.update(max_concurrent_jobs=0)
+    TenantConfig.objects.update(max_concurrent_jobs=cap)
 
     form.post(operator, quota_weight="30")
 
-    assert TenantConfig.objects.values_list("max_concurrent_jobs", "quota_weight").get() == (0, 30)
+    assert TenantConfig.objects.values_list("max_concurrent_jobs", "quota_weight").get() == (
+        cap,
+        30,
+    )
 
 
 def test_a_conflict_saves_nothing_until_the_form_is_saved_again(operator):

@@ -200,7 +200,7 @@ def test_the_fields_of_every_form_are_checked_for_repeats():
         if form.__module__.startswith("django_pgjobs.admin."):
             model = getattr(getattr(form, "_meta", None), "model", None)
             columns = {field.name for field in model._meta.fields} if model else set()
-            names |= form.base_fields.keys() - columns
+            names |= getattr(form, "base_fields", {}).keys() - columns
 
     assert names
     assert names - SINGLE_VALUE_PARAMETERS == set()
