@@ -19,13 +19,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..conf import get_settings
 from ..store.gates.admission import assign_positions
 from ..store.gates.cancelled_batches import Member, find_cancelled_members
-from .enqueue_requests import EnqueueRequest, job_rows, unresolved
+from .enqueue_requests import EnqueueRequest, clear_results, job_rows, unresolved
 from .gates.late_members import cancel_added_members
 from .gates.links import check_duplicates_are_members
 from .guards.mistakes import hint_if_no_worker, warn_if_got_own_job
 from .guards.quotas import check_quotas, may_have_quotas
 from .guards.unapplied import warn_if_duplicate_ignored_options
 from .inserting import insert_or_find
+from .keys.doomed_holders import find_repeats_of_doomed
 from .keys.key_order import in_key_order
 from .keys.next_runs import resolve_own_keys
 from .keys.unique import is_explicit_replace, write_by_policy
@@ -76,6 +77,10 @@ def run_pipeline(
                 write_by_policy(connection, [*to_write, *reservations])
             else:
                 in_key_order(connection, to_write, insert_or_find)
+            # This transaction already holds these keys, so their order doesn't matter.
+            for request in find_repeats_of_doomed(connection, to_write):
+                clear_results([request])
+                write_by_policy(connection, [request])
 
             # 4. Check the deferred quotas, now that it is known which jobs were added.
             if defers_quotas:

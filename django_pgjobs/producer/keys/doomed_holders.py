@@ -50,6 +50,31 @@ def free_doomed_holder_key(
     return doomed
 
 
+def find_repeats_of_doomed(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> list[EnqueueRequest]:
+    """Return the requests that got a doomed job of their own call, and must be written again.
+
+    Whether such a job is doomed is known only once the call has linked it to its parents.
+    """
+    dependents = {
+        request.handle.id
+        for request in requests
+        if request.job.dependencies and request.handle.created and not request.job.shared_key
+    }
+    if not dependents:
+        return []
+    repeats = [
+        request
+        for request in requests
+        if request.handle.id in dependents and request.handle.outcome == "found"
+    ]
+    for request in repeats:
+        request.needs_cancellation_check = True
+    doomed_ids = {request.handle.id for request in _with_doomed_holders(connection, repeats)}
+    return [request for request in repeats if request.handle.id in doomed_ids]
+
+
 def _with_doomed_holders(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> list[EnqueueRequest]:

@@ -50,7 +50,7 @@ RESERVED_ID: Final = JobId(0)
 def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Insert the jobs whose keys are free, and give the rest the holders of their keys.
 
-    Needs an open transaction. The requests' keys must be distinct.
+    Needs an open transaction. Requests with equal keys are written one after another.
     """
     # A reserved key counts as free, so that the callback that has reserved it can take it.
     ignored_holder_ids = [RESERVED_ID]
@@ -68,6 +68,8 @@ def _try_enqueue(
     The keys that the jobs in ``ignored_holder_ids`` hold count as free. Each try may add to that
     list, and the next try gets the same list.
     """
+    if len({request.job.identity for request in requests}) < len(requests):
+        raise ContendedKeyError
     may_wait = len(requests) == 1
 
     # 1. Take the free keys, and resolve the other requests with their holders. If a holder will

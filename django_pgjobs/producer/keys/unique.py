@@ -209,12 +209,20 @@ def _merge_by_key(requests: Sequence[EnqueueRequest]) -> dict[EnqueueRequest, En
     for request in requests:
         # ``identity`` is the tenant, name and key. A job without a key is merged with no other.
         key = request.job.identity or request
-        if key in by_key:
+        if key in by_key and not _may_get_other_job(by_key[key].job, request.job):
             by_key[key].job = _merge(by_key[key].job, request.job)
         else:
             by_key[key] = EnqueueRequest(request.job)
         merged[request] = by_key[key]
     return merged
+
+
+def _may_get_other_job(first: NewJob, later: NewJob) -> bool:
+    """Return whether a throttled job has a parent that keeps it from standing for a later one."""
+    if not (first.dependencies and is_throttled(later)):
+        return False
+    has_other_parents = not set(first.dependencies) <= set(later.dependencies)
+    return has_other_parents and not (first.is_reservation or later.is_reservation)
 
 
 def _merge(first: NewJob, later: NewJob) -> NewJob:

@@ -151,3 +151,33 @@ def test_a_job_keeps_its_key_if_its_cancelled_parent_is_replaced(
     run_jobs()
 
     assert done == ["charged", "shipped"]
+
+
+@pytest.mark.parametrize("is_doomed", [True, False])
+def test_a_doomed_job_of_the_same_call_is_no_duplicate_either(ship, done, is_doomed):
+    parent = noop.enqueue()
+    if is_doomed:
+        parent.cancel()
+
+    jobs = enqueue_many([ship.using(after=parent).prepare(), ship.prepare(), ship.prepare()])
+    run_jobs()
+
+    assert [job.created for job in jobs] == [True, is_doomed, False]
+    assert jobs[1].id == jobs[2].id
+    assert done == ["shipped"]
+
+
+def test_a_call_restarts_a_job_although_its_first_duplicate_waits_for_that_job(declare, done):
+    @declare(unique_by=[], unique_for="1 day")
+    def export(context: JobContext):
+        if not context.is_cancelled:
+            done.append("exported")
+
+    old = export.enqueue()
+    with running():
+        old.cancel()
+        jobs = enqueue_many([export.using(after=old).prepare(), export.prepare()])
+    run_jobs()
+
+    assert [job.outcome for job in jobs] == ["found", "created"]
+    assert done == ["exported"]
