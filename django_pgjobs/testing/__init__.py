@@ -8,6 +8,7 @@ from .eager import eager_jobs
 from .rows import make_job
 from .runs import JobRun, run_jobs
 from .statements import intercept_statements
+from .versions import enqueue_old_version
 
 __all__ = [
     "JobRun",
@@ -15,6 +16,7 @@ __all__ = [
     "assert_enqueued",
     "assert_not_enqueued",
     "eager_jobs",
+    "enqueue_old_version",
     "enqueued",
     "make_job",
     "run_jobs",

@@ -59,7 +59,7 @@ def enqueued(job: JobRequest[...] | Task | str) -> list[dict[str, Any]]:
     Raises:
         UnknownJob: No job with that name is registered.
     """
-    request = _as_request(job)
+    request = as_request(job)
     arguments = _list_stored_arguments(request)
     if is_task(job):
         return [*map(request.definition.by_name, arguments)]
@@ -85,7 +85,7 @@ def assert_enqueued(job: JobRequest[...] | Task | str, /, *args: Any, **kwargs: 
         UnknownJob: No job with that name is registered.
     """
     __tracebackhide__ = True
-    request = _as_request(job)
+    request = as_request(job)
     expected = _bind(request, args, kwargs)
     if not _is_enqueued(request, expected):
         sentence = f"No unfinished job matches {_format_expected(request, expected)}."
@@ -109,14 +109,15 @@ def assert_not_enqueued(
         if _read_all_shards(ActiveJob.objects.all()[:1]):
             raise AssertionError(f"Expected no unfinished jobs. {_describe_unfinished()}")
         return
-    request = _as_request(job)
+    request = as_request(job)
     expected = _bind(request, args, kwargs)
     if _is_enqueued(request, expected):
         sentence = f"An unfinished job matches {_format_expected(request, expected)}."
         raise AssertionError(f"{sentence} {_describe_unfinished()}")
 
 
-def _as_request(job: object) -> JobRequest[...]:
+def as_request(job: object) -> JobRequest[...]:
+    """Return a job, a task or a job name as a request, or raise TypeError or UnknownJob."""
     if isinstance(job, JobRequest):
         return job
     if is_task(job):

@@ -17,6 +17,7 @@ from types import TracebackType
 from typing import Any, Final, Literal
 
 from .. import signals
+from ..adapters.task_objects import Task
 from ..conf import get_shards
 from ..definitions.arguments.encryption import read_arguments
 from ..definitions.attempts.context import JobContext, has_seen_stop
@@ -29,10 +30,12 @@ from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..parsing.errors import shorten
 from ..producer.handles.enqueued import get_job
+from ..producer.jobs import Job, JobRequest
 from ..shards import ask_for, selected_shards
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..worker.attempts import Attempt
+from .assertions import as_request
 from .clock import undo_double_counting
 from .replays import ReplayingJournal, Stop, find_difference
 from .worker import InlineWorker
@@ -101,7 +104,9 @@ helper_calls: Final = _HelperCalls()
 
 
 def run_jobs(
+    job: Job[..., Any] | Task | str | None = None,
     *,
+    queue: str | None = None,
     raise_errors: bool = True,
     crash_after: Literal["claim", "handler"] | None = None,
     crash_after_step: str | None = None,
@@ -120,6 +125,8 @@ def run_jobs(
     same call if its wait ends. So do the parts of a chunk that is split without a delay.
 
     Args:
+        job: Run only this job, task or job name, also under its former names.
+        queue: Run only the jobs of this queue.
         raise_errors: Re-raise a handler's exception as soon as its attempt is recorded. Pass False
             to continue, and inspect the returned attempts instead.
         crash_after: Simulate a worker crash during every job: right after the ``"claim"``, or
@@ -138,7 +145,7 @@ def run_jobs(
 
     Raises:
         Exception: Whatever a handler raised, with its traceback.
-        UnknownJob: An enqueued job is not declared in the code.
+        UnknownJob: ``job`` or an enqueued job is not declared in the code.
         AssertionError: There were more than ``max_jobs``, there was no job to crash, or a replay
             took another path.
         ValueError: ``max_jobs`` is not a positive integer, or ``crash_after`` is combined with
@@ -146,6 +153,9 @@ def run_jobs(
     """
     __tracebackhide__ = True
     _check_options(crash_after, crash_after_step, replay_steps, max_jobs)
+    if queue is not None and not (isinstance(queue, str) and queue):
+        raise ValueError(f"queue must be the name of a queue, not {queue!r}.")
+    job_names = None if job is None else _list_names(job)
     runs: list[JobRun] = []
     run_attempt = partial(_run_to_next_step, stops={}) if replay_steps else _run_to_end
     # If the test has called advance() and also moved its frozen clock, count that time only once.
@@ -157,7 +167,7 @@ def run_jobs(
         ]
         unfinished = sum(worker.count_unfinished() for worker in workers)
         limit = max_jobs or max(MOST_RUNS, _RUNS_PER_JOB * unfinished)
-        for worker, attempt in _claim_all(workers):
+        for worker, attempt in _claim_all(workers, job_names, queue):
             if crash_after is None:
                 new_runs = run_attempt(worker, attempt, crash_after_step)
             else:
@@ -175,6 +185,14 @@ def run_jobs(
                 )
     _check_crashed(runs, crash_after, crash_after_step)
     return runs
+
+
+def _list_names(job: object) -> tuple[str, ...]:
+    """Return the names that select a job. A former name selects only itself."""
+    if isinstance(job, JobRequest) and not isinstance(job, Job):
+        raise TypeError("run_jobs() doesn't select by the options of using(). Pass the job.")
+    definition = as_request(job).definition
+    return (job,) if isinstance(job, str) and job != definition.name else definition.names
 
 
 def _check_crashed(runs: list[JobRun], crash_after: object, crash_after_step: object) -> None:
@@ -201,11 +219,13 @@ def _check_options(
         logger.warning("crash_after takes 'claim' or 'handler'. %r means 'claim'.", crash_after)
 
 
-def _claim_all(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:
+def _claim_all(
+    workers: list[InlineWorker], job_names: tuple[str, ...] | None, queue: str | None
+) -> Iterator[tuple[InlineWorker, Attempt]]:
     """Yield attempts until no shard has any. A job may enqueue on a shard that was empty."""
     for worker in workers:
         worker.maintain()
-    while claimed := _claim_next(workers):
+    while claimed := _claim_next(workers, job_names, queue):
         worker, attempt = claimed
         # There is no heartbeat thread, so the handler's own calls store progress and check for a
         # cancellation.
@@ -213,9 +233,11 @@ def _claim_all(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Atte
         yield worker, attempt
 
 
-def _claim_next(workers: list[InlineWorker]) -> tuple[InlineWorker, Attempt] | None:
+def _claim_next(
+    workers: list[InlineWorker], job_names: tuple[str, ...] | None, queue: str | None
+) -> tuple[InlineWorker, Attempt] | None:
     for worker in workers:
-        if attempt := worker.claim():
+        if attempt := worker.claim(job_names, queue):
             return worker, attempt
     return None
 

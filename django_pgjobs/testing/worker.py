@@ -47,11 +47,13 @@ from ..models import ActiveJob
 from ..script_prefix import apply_script_prefix
 from ..states import JobStatus, Outcome
 from ..store.breakers import list_holders
-from ..store.claim import list_queues, stage_jobs
+from ..store.by_name import Pick, claim_jobs_by_name, list_next_jobs
+from ..store.claim import list_queues, mark_capped_jobs, stage_jobs
 from ..store.connections.sessions import Session
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
 from ..worker.attempts import Attempt, Submission
+from ..worker.claim.picker import Picked
 from ..worker.claim.queue_order import QueueOrder
 from ..worker.database_worker import DatabaseWorker
 from ..worker.finish.output import OutputWriter
@@ -70,6 +72,8 @@ from .session import CallersSession
 
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
+
+_BEFORE_ALL_TENANTS: Final = -(2**63)
 
 #: A handler may report progress in an inner loop. So after this many calls, only every
 #: ``_RELAY_EVERY``th call costs a query.
@@ -186,13 +190,22 @@ class InlineWorker(Worker):
         """Return the number of unfinished jobs."""
         return self._session.count_unfinished()
 
-    def claim(self) -> Attempt | None:
-        """Claim the next attempt, or return None if no job can run now."""
+    def claim(
+        self, job_names: Sequence[str] | None = None, queue: str | None = None
+    ) -> Attempt | None:
+        """Claim the next attempt, with one of these names and in this queue if they are given.
+
+        Return None if no such job can run now.
+        """
         connection = self._session.connection
         while True:
-            self._database_worker.order.add(list_queues(connection, limit=_ALL))
+            queues = list_queues(connection, limit=_ALL)
+            self._database_worker.order.add(name for name in queues if queue in {None, name})
             self._is_empty = not self._database_worker.order.names
-            if not self._is_empty:
+            if job_names is not None:
+                with connection.transaction():
+                    self._is_empty = not self._claim_by_name(job_names)
+            elif not self._is_empty:
                 # Where the claimer would open its own transaction, it joins this one. It submits
                 # its attempts to self._pools, or calls _stop_if_all_shards_empty() if it finds
                 # none.
@@ -203,6 +216,27 @@ class InlineWorker(Worker):
             if self._is_empty and not self._unblock_held():
                 recount_quotas()
                 return None
+
+    def _claim_by_name(self, job_names: Sequence[str]) -> bool:
+        """Claim the most urgent job with one of these names. Return whether there was one."""
+        connection = self._session.connection
+        after_tenants = dict.fromkeys(self._database_worker.order.names, _BEFORE_ALL_TENANTS)
+        listed = list_next_jobs(connection, after_tenants, walked=_ALL, default_weight=1)
+        selected = [first for first in listed if first.job_name in job_names]
+        for first in sorted(selected, key=lambda first: first.claim_order):
+            jobs = claim_jobs_by_name(
+                connection,
+                queue=first.queue,
+                picks=[Pick(first.tenant_id, [first.job_name], jobs=1)],
+                worker_id=self.worker_id,
+                lease=self._settings.lease_duration,
+            )
+            if jobs:
+                jobs = mark_capped_jobs(jobs, set() if first.room is None else {first.tenant_id})
+                picked = Picked(jobs, is_by_name=True)
+                self._database_worker.claimer._admit_and_start(picked, 0)  # noqa: SLF001
+                return True
+        return False
 
     def install_relay(self, attempt: Attempt) -> None:
         """Do the heartbeat's work whenever the handler reports progress or asks whether to stop.
