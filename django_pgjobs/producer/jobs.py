@@ -8,7 +8,7 @@ options. Both can ``enqueue()`` a job, or ``prepare()`` one for ``enqueue_many``
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import update_wrapper
@@ -19,13 +19,14 @@ from typing import (
     Generic,
     ParamSpec,
     SupportsIndex,
-    TypeVar,
     Unpack,
+    overload,
 )
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db import connections
 
+from ..adapters.type_variables import TypeVar
 from ..conf import get_settings
 from ..definitions.arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definitions.attempts.context import JobContext
@@ -48,7 +49,8 @@ from .routing import on_common_shard
 from .tenants import choose_tenant, with_members_tenant
 
 P = ParamSpec("P")
-R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True, default=Any)
+T = TypeVar("T")
 
 MAX_BATCH_NAME_BYTES: Final = 10_000
 
@@ -65,14 +67,14 @@ class PreparedJob:
         return hash((self.row.job_name, self.row.tenant_id, self.row.payload))
 
 
-class JobRequest(Generic[P]):
+class JobRequest(Generic[P, R_co]):
     """A declared job with enqueue options, as ``using`` returns it."""
 
     def __init__(self, definition: JobDefinition, options: EnqueueOptions) -> None:
         self.definition = definition
         self.options = options
 
-    def using(self, /, **options: Unpack[EnqueueValues]) -> JobRequest[P]:
+    def using(self, /, **options: Unpack[EnqueueValues]) -> JobRequest[P, R_co]:
         """Return a copy with these options; see :class:`EnqueueOptions`.
 
         Raises:
@@ -93,6 +95,15 @@ class JobRequest(Generic[P]):
         )
         return PreparedJob(row, has_explicit_tenant)
 
+    # The first overload of each method is for async handlers, whose results are awaited.
+    @overload
+    def enqueue(
+        self: JobRequest[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> EnqueuedJob[T]: ...
+
+    @overload
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob[R_co]: ...
+
     @sync_only("aenqueue")
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue a job in the transaction that is open on its database or shard.
@@ -106,10 +117,24 @@ class JobRequest(Generic[P]):
         arguments = self._bind(args, kwargs)
         return enqueue_one(new_job(self.definition, self.options, arguments))
 
+    @overload
+    async def aenqueue(
+        self: JobRequest[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> EnqueuedJob[T]: ...
+
+    @overload
+    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob[R_co]: ...
+
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
         with noting_async_caller(self.definition):
             return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
+
+    @overload
+    def find(self: JobRequest[P, Awaitable[T]], /, **key: Any) -> EnqueuedJob[T] | None: ...
+
+    @overload
+    def find(self, /, **key: Any) -> EnqueuedJob[R_co] | None: ...
 
     @sync_only("afind")
     def find(self, /, **key: Any) -> EnqueuedJob | None:
@@ -125,6 +150,12 @@ class JobRequest(Generic[P]):
                 whatever its tenant.
         """
         return find_unique(self.definition, self.options, key)
+
+    @overload
+    async def afind(self: JobRequest[P, Awaitable[T]], /, **key: Any) -> EnqueuedJob[T] | None: ...
+
+    @overload
+    async def afind(self, /, **key: Any) -> EnqueuedJob[R_co] | None: ...
 
     async def afind(self, /, **key: Any) -> EnqueuedJob | None:
         """Call ``find`` from async code."""
@@ -157,7 +188,7 @@ def _describe_options(names: Sequence[str]) -> Iterator[str]:
             yield f"{name!r} is an option of another queue. {spellings.OPTIONS[name]}"
 
 
-class Job(JobRequest[P], Generic[P, R]):
+class Job(JobRequest[P, R_co]):
     """A declared job. Calling it calls the function."""
 
     def __init__(self, definition: JobDefinition) -> None:
@@ -173,8 +204,8 @@ class Job(JobRequest[P], Generic[P, R]):
         """The job's name."""
         return self.definition.name
 
-    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        result: R = self.definition.function(*args, **kwargs)
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co:
+        result: R_co = self.definition.function(*args, **kwargs)
         return result
 
     def __repr__(self) -> str:
@@ -196,7 +227,7 @@ class Job(JobRequest[P], Generic[P, R]):
             raise AttributeError(f"'Job' object has no attribute {name!r}.{hint}")
 
 
-class ContextJob(Job[P, R]):
+class ContextJob(Job[P, R_co]):
     """A declared job whose function takes a JobContext first. Enqueues omit it."""
 
     # Only for type checkers. At run time the context may also be passed by its name.
@@ -204,7 +235,7 @@ class ContextJob(Job[P, R]):
 
         def __call__(  # type: ignore[override]
             self, context: JobContext, /, *args: P.args, **kwargs: P.kwargs
-        ) -> R: ...
+        ) -> R_co: ...
 
 
 @sync_only()

@@ -46,7 +46,7 @@ def test_it_can_find_a_job_and_send_it_a_message(become_producer):
     job = get_job(dead.id)
     assert (job.name, job.tenant_id, job.status) == (dead.job_name, 7, "dead")
     assert job.wait(0)
-    for detail in ("result", "error", "progress"):
+    for detail in ("result", "error", "progress", "arguments"):
         with pytest.raises(ProgrammingError, match="permission denied"), transaction.atomic():
             getattr(job, detail)
 

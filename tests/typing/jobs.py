@@ -11,7 +11,8 @@ from uuid import UUID
 
 from django.contrib.auth.models import Group
 
-from django_pgjobs import ChunkedJob, EnqueuedJob, JobContext, enqueue, job
+from django_pgjobs import ChunkedJob, EnqueuedJob, Job, JobContext, JobRequest, enqueue, job
+from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from django_pgjobs.operations import UnfinishedFilter
 
 
@@ -55,6 +56,37 @@ def index_orders(jobs: list[ChunkedJob]) -> int:
     return len(jobs)
 
 
+@job
+async def count_orders(merchant_id: int) -> int:
+    return merchant_id
+
+
+@job
+def returns_anything(order_id: int) -> Any:
+    return order_id
+
+
+def results() -> None:
+    assert_type(bare.enqueue(1).result, str | None)
+    assert_type(bare_with_context.using(delay=1).enqueue(1).result, int | None)
+    assert_type(count_orders.enqueue(1).result, int | None)
+    assert_type(import_orders.enqueue(merchant_id=1).result, int | None)
+    assert_type(bare.find(order_id=1), EnqueuedJob[str] | None)
+    returns_anything(1).upper()
+
+
+def annotations_without_the_result() -> tuple[EnqueuedJob, JobRequest[...], Job[..., str]]:
+    return bare.enqueue(1), bare.using(priority=1), bare
+
+
+def managers() -> None:
+    assert_type(CompletedJob.objects.of_tenant(7).first(), CompletedJob | None)
+    assert_type(ActiveJob.objects.filter(priority=1).pending().get(), ActiveJob)
+    assert_type(ActiveJob.objects.db_manager("jobs").of_job(bare).get(), ActiveJob)
+    assert_type(JobAttempt.objects.first(), JobAttempt | None)
+    assert_type(CronSchedule.objects.get(name="nightly"), CronSchedule)
+
+
 def tenants(key: UUID, customer: Group) -> None:
     send_receipt.using(tenant=key).enqueue(order_id=1)
     enqueue("shop.mail", tenant=customer)
@@ -62,7 +94,7 @@ def tenants(key: UUID, customer: Group) -> None:
 
 
 def what_fits() -> None:
-    assert_type(bare.enqueue(1, note="x"), EnqueuedJob)
+    assert_type(bare.enqueue(1, note="x"), EnqueuedJob[str])
     send_receipt.enqueue(order_id=1)
     send_receipt.using(delay=60, expires="2 hours").enqueue(order_id=1)
     send_receipt.using(queue="fast", delay=timedelta(hours=1)).enqueue(order_id=1)
@@ -81,7 +113,7 @@ def what_fits() -> None:
 
 
 async def what_fits_in_async_code() -> None:
-    assert_type(await send_receipt.aenqueue(order_id=1), EnqueuedJob)
+    assert_type(await send_receipt.aenqueue(order_id=1), EnqueuedJob[None])
     assert_type(await import_orders(JobContext(id=1, name="x"), merchant_id=1), int)
 
 
@@ -95,5 +127,5 @@ async def what_does_not_fit() -> None:
     send_receipt.using(delay=[3])  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     send_receipt.using(priorty=3)  # type: ignore[call-arg]  # pyright: ignore[reportCallIssue]
     bare_with_context.enqueue("x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
-    import_orders.enqueue(merchant_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+    import_orders.enqueue(merchant_id="x")  # type: ignore[call-overload]  # pyright: ignore[reportCallIssue, reportArgumentType]
     send_receipt(order_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]

@@ -266,8 +266,8 @@ def _read_unfinished(before_id: int) -> tuple[list[BatchSummary], int | None]:
 def _read_finished(before_id: int) -> tuple[list[BatchSummary], int | None]:
     unfinished = ActiveJob.objects.filter(batch_id=OuterRef("pk"))
     finished = JobBatch.objects.filter(~Exists(unfinished), pk__lt=before_id).order_by("-pk")
-    created_by_id = dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1])
-    return _read_page(created_by_id, _FINISHED_SHOWN)
+    rows = finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1]
+    return _read_page(dict(rows), _FINISHED_SHOWN)
 
 
 def _read_page(

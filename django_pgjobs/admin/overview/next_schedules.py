@@ -56,7 +56,7 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
         visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_SCHEDULES_AT_MOST]
     )
     fired = [schedule for schedule in schedules if schedule.last_job_id]
-    job_ids = [schedule.last_job_id for schedule in fired]
+    job_ids = [schedule.last_job_id for schedule in fired if schedule.last_job_id]
     history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
     if fired:
         since = min(schedule.last_run_at or schedule.created_at for schedule in fired)
@@ -67,7 +67,7 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
         [schedule for schedule in fired if schedule.last_job_id not in jobs]
     )
     return [
-        deleted.get(schedule.pk) or _with_last_run(schedule, jobs.get(schedule.last_job_id))
+        deleted.get(schedule.pk) or _with_last_run(schedule, jobs.get(schedule.last_job_id or 0))
         for schedule in schedules
     ]
 

@@ -209,9 +209,9 @@ def _notes_on_redrive(coming_back: set[JobId], selected: set[JobId]) -> Skips:
         yield from ((pk, RESTARTED) for pk in find_restarts(selected.intersection(ids)))
         yield from ((pk, DEPENDENT) for pk in ids if pk in runnable and pk not in selected)
         jobs = list(CompletedJob.objects.filter(pk__in=ids).defer("payload", "meta", "log"))
-        yield from ((job.pk, INTERRUPTED) for job in jobs if was_interrupted(job))
+        yield from ((JobId(job.pk), INTERRUPTED) for job in jobs if was_interrupted(job))
         yield from ((pk, FALLBACK_RAN) for pk in find_started_fallbacks(jobs))
-        yield from ((job.pk, OUT_OF_ORDER) for job in jobs if job.group_key is not None)
+        yield from ((JobId(job.pk), OUT_OF_ORDER) for job in jobs if job.group_key is not None)
         yield from notes_on_steps(jobs)
         yield from ((pk, CHORD_LOST) for pk in find_lost_chord_members(ids))
 

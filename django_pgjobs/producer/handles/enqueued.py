@@ -10,7 +10,8 @@ from asyncio import sleep
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, cast
 from uuid import UUID
 
 from asgiref.sync import sync_to_async
@@ -19,6 +20,7 @@ from django.db import connections
 
 from ...adapters.pickles import pickled_from
 from ...adapters.task_objects import TaskResult, is_task_result
+from ...adapters.type_variables import TypeVar
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
 from ...definitions.attempts.results import raise_if_misfit
@@ -35,13 +37,17 @@ from ...store.gates.dependencies import BatchProgress
 from ..guards.mistakes import sync_only
 from ..web_requests import note_unfinished
 from .following import BaseEnqueuedJob
+from .job_records import decode_arguments, read_record, uid_of
 from .job_states import JobState, decode_result, read_state, read_states, try_decode_result
 from .messages import send_message
 from .polling import check_may_wait, deadline_after
 from .step_states import StepState, read_step_states
 
 if TYPE_CHECKING:
+    from ...models.jobs import BaseJob
     from ...operations import Actor
+
+T_co = TypeVar("T_co", covariant=True, default=Any)
 
 #: The polling interval of ``wait``, in seconds: its start, growth factor and maximum.
 _FIRST_PAUSE: Final = 0.02
@@ -54,15 +60,25 @@ Outcome: TypeAlias = Literal["created", "found", "replaced", "added", "missing"]
 class _StateCache:
     """The private attributes of a handle. They aren't fields, so ``asdict`` omits them."""
 
-    __slots__ = ("_outcome", "_state")
+    __slots__ = ("_outcome", "_record", "_state")
 
     _outcome: Outcome
+    _record: BaseJob | None
     _state: JobState
+
+    def __getstate__(self) -> object:
+        # A cache must not get the arguments.
+        attributes, slots = cast(Any, super().__getstate__())
+        return attributes, {name: value for name, value in slots.items() if name != "_record"}
 
     def _remember(self, state: JobState) -> None:
         self._state = state
 
+    def _remember_record(self, record: BaseJob | None) -> None:
+        self._record = record
+
     def _invalidate(self) -> None:
+        self._record = None
         if hasattr(self, "_state"):
             del self._state
 
@@ -73,11 +89,12 @@ class _StateCache:
 # Not frozen: that would make each enqueue slower.
 @pickled_from("django_pgjobs")
 @dataclass(slots=True, unsafe_hash=True)
-class EnqueuedJob(_StateCache, BaseEnqueuedJob):
+class EnqueuedJob(_StateCache, BaseEnqueuedJob, Generic[T_co]):
     """A handle for a job, as an enqueue or ``get_job`` returns it.
 
     The status, progress, result and error are read from the database on first access, and cached
-    until ``refresh``.
+    until ``refresh``. So are ``arguments``, ``attempt``, ``uid`` and ``created_at``, in a query of
+    their own that needs the privilege to read arguments, and ``sync_to_async`` in async code.
 
     Attributes:
         id: pass it to ``get_job`` to get a handle later.
@@ -125,6 +142,31 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         return resolve_tenant_key(state.tenant_id, state.tenant_key)
 
     @property
+    def arguments(self) -> dict[str, Any]:
+        """The arguments by name, decrypted and after ``upcast``. Defaults are left out.
+
+        Raises:
+            UndecodablePayload: they were erased, or ``upcast`` has failed.
+            EncryptionKeyMissing: as for ``result``.
+        """
+        return decode_arguments(self._read_record())
+
+    @property
+    def attempt(self) -> int:
+        """The number of its latest attempt, or 0 before the first."""
+        return self._read_record().attempt
+
+    @property
+    def uid(self) -> str:
+        """The handler's ``context.uid``."""
+        return uid_of(self._read_record())
+
+    @property
+    def created_at(self) -> datetime:
+        """When it was enqueued."""
+        return cast(datetime, self._read_record().created_at)
+
+    @property
     def is_finished(self) -> bool:
         """Whether it is completed, dead or cancelled. The last two can be redriven."""
         return self._read().status in FINAL
@@ -135,7 +177,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         return self._read_details().progress
 
     @property
-    def result(self) -> Any:
+    def result(self) -> T_co | None:
         """The handler's return value, or None unless the job is completed.
 
         Raises:
@@ -144,7 +186,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         """
         state = decode_result(self.id, self._read_details())
         self._remember(state)
-        return raise_if_misfit(self.id, state.result)
+        return cast("T_co | None", raise_if_misfit(self.id, state.result))
 
     @property
     def error(self) -> str | None:
@@ -160,6 +202,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
                 another connection; or the job's history is past its retention.
         """
         self._remember(read_state(self.id))
+        self._remember_record(None)
 
     async def arefresh(self) -> None:
         """Reload the job from async code, so that its attributes can be read there."""
@@ -277,6 +320,11 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         if getattr(self, "_state", None) is None:
             self.refresh()
         return self._state
+
+    def _read_record(self) -> BaseJob:
+        record = getattr(self, "_record", None) or read_record(self.id)
+        self._remember_record(record)
+        return record
 
     def _read_details(self) -> JobState:
         if not self._read().has_details:
