@@ -37,7 +37,8 @@ from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
 from .options import choose_options, may_need_priority
 from .repeats import NewMail
-from .serialization import StoredMessage, check_size, serialize
+from .serialization import StoredMessage, serialize
+from .sizes import check_limits, check_size
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -160,8 +161,10 @@ class EmailBackend(BaseEmailBackend):
         )
         is_sendgrid = any(base.__name__ == "SendgridBackend" for base in type(backend).__mro__)
         needed = SENDGRID_ATTRIBUTES if is_sendgrid else ()
+        stored_limit = get_settings().max_stored_payload_bytes
+        check_limits(message, stored_limit)
         try:
-            check_size(message, get_settings().max_stored_payload_bytes)
+            check_size(message, stored_limit)
             mime = _render(message, backend)
             senders = message.from_email, *(message.reply_to or ())
             request: JobRequest[...] = send_bulk_email if is_bulk else send_email

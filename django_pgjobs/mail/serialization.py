@@ -44,10 +44,9 @@ from django.core.mail import (
     EmailMultiAlternatives,
 )
 from django.utils import timezone
-from django.utils.encoding import force_bytes
 from django.utils.functional import Promise
 
-from ..exceptions import InvalidPayload, PayloadTooLarge
+from ..exceptions import InvalidPayload
 from .attributes import is_required
 
 logger = logging.getLogger("django_pgjobs")
@@ -102,9 +101,6 @@ _PARSERS: Final[dict[str, Any]] = {
 
 #: Shorter text isn't worth a search in the MIME data.
 _LONG_TEXT: Final = 10_000
-
-#: How much content ``check_size`` compresses at once.
-_PIECE_SIZE: Final = 2**20
 
 
 class DroppedAttribute(InvalidPayload, AttributeError):
@@ -344,27 +340,6 @@ def _encode_attributes(
             # Most of these belong to a subclass, such as a request, and no backend reads them.
             dropped.append(name)
     return attributes, dropped
-
-
-def check_size(message: Any, limit: int) -> None:
-    """Raise PayloadTooLarge if the content can't fit, even when compressed.
-
-    Call this before rendering, which takes several times the content's size in memory.
-    """
-    # An alternative is (content, mimetype), and an attachment is (filename, content, mimetype).
-    contents = [message.body, *(part[0] for part in getattr(message, "alternatives", ()))]
-    contents += [part[1] for part in message.attachments if isinstance(part, tuple | list)]
-    contents = [content for content in contents if isinstance(content, str | bytes)]
-    if sum(map(len, contents)) <= limit:
-        return
-    compressor = zlib.compressobj(level=1)
-    size = 0
-    for content in contents:
-        for start in range(0, len(content), _PIECE_SIZE):
-            piece = force_bytes(content[start : start + _PIECE_SIZE], errors="replace")
-            size += len(compressor.compress(piece))
-            if size > limit:
-                raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
 
 
 def _make_aware(when: Any) -> Any:

@@ -20,7 +20,8 @@ from django.core.mail import EmailAlternative, EmailAttachment, EmailMultiAltern
 from django.utils import timezone
 
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
-from django_pgjobs.mail.serialization import StoredMessage, check_size, serialize
+from django_pgjobs.mail.serialization import StoredMessage, serialize
+from django_pgjobs.mail.sizes import check_size
 
 ANN, BOB = "ann@example.com", "bob@example.com"
 NOISE = Random(0).randbytes(12_000)

@@ -21,6 +21,7 @@ from django_pgjobs.definitions.schedules import declaration, expressions, previe
 from django_pgjobs.definitions.steps import journal, waits
 from django_pgjobs.definitions.validation import CHUNK_SIZES, MAX_NAME_BYTES, PRIORITIES
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, InvalidSchedule, PayloadTooLarge
+from django_pgjobs.mail import sizes
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
 from django_pgjobs.store.steps import MAX_UNREAD
@@ -128,6 +129,8 @@ def test_the_page_has_the_figures_of_the_code():
         "Jobs that a job waits for": f"{MAX_PARENTS:,}",
         "Priority": f"{PRIORITIES[0]:,} to {PRIORITIES[-1]:,}",
         "Attempts": f"{validation.MAX_ATTEMPTS:,}",
+        "Recipients of an email": f"{sizes.MAX_RECIPIENTS:,}",
+        "Body and attachments of an email": f"{sizes.MAX_CONTENT_BYTES // 2**20} MB",
         "Delay, backoff, expiry": f"{validation.LONGEST_DURATION.days:,} days",
         "Job name": f"{MAX_NAME_BYTES} bytes",
         "Queue name": f"{queue} characters",
