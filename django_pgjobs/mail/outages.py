@@ -10,13 +10,22 @@ from typing import Final
 #: The reply of an SMTP server that has too many connections or messages.
 _BUSY: Final = 421
 
+#: HTTP's client errors, except for a wrong key, an unpaid bill and a timeout. Mailgun answers 420
+#: at a sending limit, and 404 to one sender's unknown domain.
+_REFUSALS: Final = frozenset(range(400, 500)) - {401, 402, 408}
+
 #: Amazon SES answers HTTP 400 to throttling, and 403 to a wrong key as well as to a refused
 #: sender. Only the error code tells these apart.
 _SES_THROTTLING: Final = frozenset(
     {"Throttling", "ThrottlingException", "TooManyRequestsException", "LimitExceededException"}
 )
 _SES_REFUSED_SENDER: Final = frozenset(
-    {"AccessDenied", "AccessDeniedException", "MailFromDomainNotVerifiedException"}
+    {
+        "AccessDenied",
+        "AccessDeniedException",
+        "MailFromDomainNotVerifiedException",
+        "MessageRejected",
+    }
 )
 
 #: Resend answers 403 to a wrong key as well as to a refused sender.
@@ -35,7 +44,7 @@ def is_throttled_or_refused(error: Exception) -> bool:
     if status == HTTPStatus.FORBIDDEN:
         reply = getattr(getattr(error, "response", None), "text", "")
         return not _WRONG_KEY.search(str(reply))
-    return status == HTTPStatus.TOO_MANY_REQUESTS
+    return status in _REFUSALS
 
 
 def ses_code(error: Exception) -> str | None:

@@ -22,7 +22,17 @@ _UNKNOWN_USER: Final = re.compile(
 #: Many servers refuse a sender only in their reply to a recipient. These words give that away.
 _ABOUT_SENDER: Final = re.compile(r"\b(sender|sending|relay|authenticat|suspended)")
 
-_ADDRESS: Final = re.compile(r"\S+@\S+")
+#: Providers report an account's limit or suspension with the same codes as a bad message, so only
+#: the words tell. Gmail's daily limit is 5.4.5.
+_ABOUT_ACCOUNT: Final = re.compile(
+    r"\b(your|this|trial) account|\baccount (\w+ ){0,2}suspended|not allowed to send|\bcredits\b"
+    r"|(sending|submission|email|daily|usage|overage|rate) ?(quota|limit)|\b5\.4\.5 "
+)
+
+_ADDRESS: Final = re.compile(r"[^\s\"]+@[^\s\"]+")
+
+#: How many characters of a reply are searched. An API may echo the whole message.
+_LONGEST_REPLY: Final = 2000
 
 
 class Scope(IntEnum):
@@ -44,7 +54,7 @@ def scope_of_error(error: Exception) -> Scope:
     """Return the widest scope among the refusals that a backend has raised."""
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         replies = (reply for _code, reply in error.recipients.values())
-        return max(map(_scope_of_reply, replies), default=Scope.ANY_MAIL)
+        return max(map(scope_of_reply, replies), default=Scope.ANY_MAIL)
     # Only the message says which field Anymail couldn't parse.
     if type(error).__name__ == "AnymailInvalidAddress" and re.search("`(to|b?cc)`", str(error)):
         return Scope.UNKNOWN_ADDRESS
@@ -57,9 +67,20 @@ def scope_of_statuses(statuses: Iterable[str]) -> Scope:
     return max(scopes.get(status, Scope.ANY_MAIL) for status in statuses)
 
 
-def _scope_of_reply(reply: bytes | str) -> Scope:
+def is_about_account(reply: bytes | str) -> bool:
+    """Return whether a reply speaks of the account's state or limits."""
+    return bool(_ABOUT_ACCOUNT.search(_words_of(reply)))
+
+
+def _words_of(reply: bytes | str) -> str:
+    """Return a reply in lowercase, and without addresses, which may contain any word."""
     text = reply.decode(errors="replace") if isinstance(reply, bytes) else str(reply)
-    text = _ADDRESS.sub("", text).lower()
+    return _ADDRESS.sub("", text[:_LONGEST_REPLY]).lower()
+
+
+def scope_of_reply(reply: bytes | str) -> Scope:
+    """Return what an SMTP server's refusal of a recipient may apply to."""
+    text = _words_of(reply)
     status = next(iter(_STATUS.findall(text)), "")
     if status in _BAD_ADDRESS and "sender" not in text:
         return Scope.UNKNOWN_ADDRESS

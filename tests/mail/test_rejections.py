@@ -14,7 +14,7 @@ from tests.mail.sending import ANN, BOB, send
 from tests.observability.backlogs import set_up_site
 
 TYPO = {ANN: "550 5.1.1 No such user"}
-SUSPENDED = {"DATA": "554 5.7.1 Account suspended"}
+SPAM = {"DATA": "554 5.7.1 Rejected as spam"}
 
 
 def refuse(server, replies, *to):
@@ -47,7 +47,7 @@ def test_the_reply_to_a_recipient_decides_the_fingerprint(server, reply, stem):
     assert job.fingerprint.startswith(stem)
 
 
-@pytest.mark.parametrize("replies", [TYPO, {ANN: "550 5.2.2 Mailbox full"}, SUSPENDED])
+@pytest.mark.parametrize("replies", [TYPO, {ANN: "550 5.2.2 Mailbox full"}, SPAM])
 def test_a_program_finds_every_refusal_by_one_error_class(server, replies):
     job = refuse(server, replies)
 
@@ -62,7 +62,7 @@ def test_a_typo_hides_no_other_refusal_of_the_same_message(server):
 
 @pytest.mark.parametrize(
     ("muted", "other", "error"),
-    [(TYPO, SUSPENDED, "MessageRejected."), (SUSPENDED, TYPO, "(unknown address)")],
+    [(TYPO, SPAM, "MessageRejected."), (SPAM, TYPO, "(unknown address)")],
 )
 def test_muting_one_never_hides_the_other(server, connection, muted, other, error):
     set_up_site(connection)
@@ -75,10 +75,10 @@ def test_muting_one_never_hides_the_other(server, connection, muted, other, erro
 
     (alert,) = alerts_within(60, connection)
     assert error in alert.text
-    assert ("mail provider" in alert.detail) == (other == SUSPENDED)
+    assert ("mail provider" in alert.detail) == (other == SPAM)
 
 
-@pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SUSPENDED, True)])
+@pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SPAM, True)])
 def test_a_retry_is_advised_only_where_it_may_help(
     server, connection, admin_client, replies, may_help
 ):
