@@ -39,8 +39,9 @@ from ..store.execute import JobId
 from ..store.history import read_lifetimes
 from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
-from .outages import is_throttled_or_refused, ses_code
+from .outages import is_throttled_or_refused
 from .rejections import FINGERPRINTS, Scope, scope_of_error, scope_of_statuses
+from .replies import disable_client_retries, is_permanent, is_unanswered, read_statuses
 from .serialization import StoredMessage
 from .smtp import Session
 
@@ -48,22 +49,6 @@ logger = logging.getLogger("django_pgjobs")
 
 #: In seconds. By default, Django waits forever for a server that doesn't answer.
 _SMTP_TIMEOUT: Final = 60
-
-#: The codes that reject a message. Those for wrong credentials and rate limits are left out.
-_PERMANENT_SMTP: Final = frozenset(range(500, 600)) - {530, 534, 535, 538}
-_PERMANENT_HTTP: Final = frozenset(range(400, 500)) - {401, 402, 403, 408, 409, 425, 429}
-
-#: The names of the exception classes that reject a message: Anymail's, and our own.
-_PERMANENT_ERROR_NAMES: Final = frozenset(
-    {
-        "AnymailInvalidAddress",
-        "AnymailRecipientsRefused",
-        "AnymailSerializationError",
-        "AnymailUnsupportedFeature",
-        "InvalidPayload",
-        "DroppedAttribute",
-    }
-)
 
 #: The job's cursor once the email is delivered. Until then, the cursor lists the recipients that
 #: already have the message.
@@ -192,6 +177,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
     error: Exception | None = None
     count = 0
     backend.fail_silently = False
+    disable_client_retries(backend)
     reached_before = list(session.reached)
     try:
         # An error here says nothing about the message, so it is always retried.
@@ -206,7 +192,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         # Save which recipients have the message. Even a timeout or a shutdown must not lose what
         # the provider has accepted.
         session.end()
-        accepted, refused = _read_statuses(message, backend)
+        accepted, refused = read_statuses(message, backend)
         # The SMTP server's reply, an API's statuses, or the backend's count of sent messages.
         has_sign_of_success = bool(session.is_accepted or accepted or count != 0)
         is_sent = has_sign_of_success and not refused
@@ -228,7 +214,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         session.restart()
         return _deliver(context, content, session)
     if error:
-        _fail(context, error, may_be_sent=session.is_unanswered or _is_unanswered(message, error))
+        _fail(context, error, may_be_sent=session.is_unanswered or is_unanswered(message, error))
     _require_deliberate_skip(message, backend)
     return False
 
@@ -254,31 +240,6 @@ def _open(session: Session, message: StoredMessage) -> None:
             ]
 
 
-def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str]]:
-    """Return the recipients that an API has accepted, and the statuses of those it refused."""
-    # django-ses adds this entry once SES has the message.
-    if "message_id" in message.changed_headers():
-        return message.addresses(), {}
-    is_lenient = getattr(backend, "ignore_recipient_status", False)
-    refusing_statuses = {"failed"} if is_lenient else {"failed", "invalid", "rejected"}
-    statuses = getattr(getattr(message, "anymail_status", None), "recipients", {})
-    refused = {
-        address: entry.status
-        for address, entry in statuses.items()
-        if entry.status in refusing_statuses
-    }
-    return [address for address in statuses if address not in refused], refused
-
-
-def _is_unanswered(message: Any, error: Exception) -> bool:
-    """Return whether an API's reply didn't arrive in time, or was an unreadable success."""
-    response = getattr(getattr(message, "anymail_status", None), "esp_response", None)
-    if getattr(response, "ok", False):
-        return True
-    error_classes = (*type(error).__mro__, type(error.__cause__))
-    return any("ReadTimeout" in error_class.__name__ for error_class in error_classes)
-
-
 def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
     """Raise what a failed send calls for: a retry, or a rejection that ends the job.
 
@@ -292,7 +253,7 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
         if earlier_copies <= 1:
             delay = timedelta(minutes=30) if earlier_copies else None
             raise Unanswered(text, delay=delay) from error
-    if may_be_sent or _is_permanent(error):
+    if may_be_sent or is_permanent(error):
         _reject(text, scope_of_error(error), error)
     raise error
 
@@ -315,19 +276,3 @@ def _count_unanswered(context: JobContext) -> int:
     if since := read_lifetimes(connections[context.database], [JobId(context.id)])["since"]:
         attempts = attempts.filter(finished_at__gte=since)
     return attempts.filter(error_class__endswith=".Unanswered").count()
-
-
-def _is_permanent(error: Exception) -> bool:
-    """Return whether the error rejects the message itself, so that a retry can't help."""
-    # Gmail reports its daily sending limit as 550 5.4.5.
-    if isinstance(error, smtplib.SMTPSenderRefused | smtplib.SMTPDataError):
-        return error.smtp_code in _PERMANENT_SMTP and "5.4.5 " not in str(error.smtp_error)
-    if isinstance(error, smtplib.SMTPRecipientsRefused):
-        # Here, 552 means too many recipients (RFC 5321, section 4.5.3.1.10).
-        return all(code in _PERMANENT_SMTP - {552} for code, _ in error.recipients.values())
-    # Amazon SES also uses HTTP 400 for throttling, so only its code tells.
-    if (code := ses_code(error)) is not None:
-        return code in {"MessageRejected", "BadRequestException"}
-    if getattr(error, "status_code", None) in _PERMANENT_HTTP:
-        return True
-    return type(error).__name__ in _PERMANENT_ERROR_NAMES
