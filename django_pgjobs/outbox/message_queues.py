@@ -7,13 +7,15 @@ from collections.abc import Generator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from time import monotonic
-from typing import Any
+from typing import Any, Final
 
 from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
+from ..definitions.attempts.faults import blame
 from ..parsing import Duration
 from ..producer.brokers import connect, default_transport_options, disconnect
+from ..schema.faults import Fault
 from .deadlines import (
     DEFAULT_SECONDS,
     has_time_for,
@@ -24,6 +26,24 @@ from .deadlines import (
 )
 from .events import CONTENT_TYPE, Event
 from .targets import Target, refusal_error
+
+#: The errors of a broker that works, by the name of their class or by their code in SQS. The
+#: classes for SQS can't be imported without boto3, which is optional.
+_FAULTS: Final = {
+    # RabbitMQ: the queue is forbidden or exclusive, or the message is too large.
+    "AccessRefused": Fault.TOPIC,
+    "ResourceLocked": Fault.TOPIC,
+    "PreconditionFailed": Fault.EVENT,
+    # SQS: the queue is unknown or forbidden, or so is its encryption key.
+    "UndefinedQueueException": Fault.TOPIC,
+    "QueueDoesNotExist": Fault.TOPIC,
+    "AccessDenied": Fault.TOPIC,
+    "KmsAccessDenied": Fault.TOPIC,
+    "KmsDisabled": Fault.TOPIC,
+    "KmsNotFound": Fault.TOPIC,
+    # SQS: the message is too large, or no queue can have this name.
+    "InvalidParameterValue": Fault.EVENT,
+}
 
 
 class MessageQueue(Target):
@@ -130,6 +150,7 @@ class _Client:
             self._existing.clear()
             disconnect(self._connection)
             if not was_open or monotonic() - started >= self._seconds:
+                _blame_if_refused(error)
                 return error
         # The connection may have dropped, or the queue been deleted, since the last event. This
         # retries only once, because ``was_open`` is False in the next call.
@@ -184,6 +205,14 @@ class _Client:
             exists = True
         channel.close()
         return exists
+
+
+def _blame_if_refused(error: Exception) -> None:
+    """Keep the error of one queue or event from counting against the target's breaker."""
+    response: dict[str, Any] = getattr(error, "response", None) or {}
+    for name in (type(error).__name__, response.get("Error", {}).get("Code")):
+        if name in _FAULTS:
+            blame(error, _FAULTS[name])
 
 
 def _fifo_properties(event: Event) -> dict[str, str]:

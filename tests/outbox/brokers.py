@@ -145,7 +145,9 @@ def rabbitmq_in(folder: Path) -> Iterator[BrokerServer]:
     """Yield RabbitMQ with a port mapper of its own, which outlives a killed server."""
     port, names_port = free_port(), free_port()
     (folder / "plugins").write_text("[].\n")
-    (folder / "rabbitmq.conf").write_text(f"listeners.tcp.1 = {LOOPBACK}:{port}\n")
+    (folder / "rabbitmq.conf").write_text(
+        f"listeners.tcp.1 = {LOOPBACK}:{port}\nmax_message_size = {2**20}\n"
+    )
     environment = {
         "ERL_EPMD_ADDRESS": LOOPBACK,
         "ERL_EPMD_PORT": str(names_port),

@@ -13,6 +13,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from django_pgjobs.exceptions import EventRefused
+from django_pgjobs.models import Breaker
 from django_pgjobs.outbox import AsyncTarget, Event, publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import run_jobs
@@ -44,6 +45,38 @@ def test_committed_events_arrive_in_order(broker, settings):
     assert {(event["source"], event["type"], event["subject"]) for event in events} == {
         ("shop", "orders.placed", "order 7")
     }
+
+
+def refuse_five(address, data):
+    """Have five events fail, and return whether the target's breaker has stayed closed."""
+    events = [publish("orders.placed", data, to="events", address=address) for _ in range(5)]
+    run_jobs(raise_errors=False)
+    assert {event.status for event in events} == {"failed"}
+    return not Breaker.objects.exclude(state="closed").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("broker", ["rabbitmq", "sqs"], indirect=True)
+def test_one_bad_queue_or_event_stops_only_itself(broker, settings):
+    target = dict(broker.settings)
+    if target["URL"].startswith("sqs"):
+        queue = {"url": target["URL"].replace("sqs://any:any@", "http://") + "/123456789012/gone"}
+        target["TRANSPORT_OPTIONS"] = target["TRANSPORT_OPTIONS"] | {
+            "predefined_queues": {"gone": queue}
+        }
+        settings.PGJOBS = {"OUTBOX": {"events": target}}
+        assert refuse_five("undefined", 1)
+        assert refuse_five("gone", 1)
+    else:
+        settings.PGJOBS = {"OUTBOX": {"events": target}}
+        assert refuse_five("amq.reserved", 1)
+    settings.PGJOBS = {"OUTBOX": {"events": broker.settings}, "MAX_PAYLOAD_BYTES": "2 MB"}
+    assert refuse_five("large", "x" * (2**20 + 1))
+
+    healthy = publish("orders.shipped", 1, to="events", address="healthy")
+    run_jobs(raise_errors=False)
+
+    assert healthy.status == "completed"
 
 
 @pytest.mark.exhaustive
