@@ -11,7 +11,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs import enqueue, enqueue_batch, parsing, preview_schedule
-from django_pgjobs.administration.operations import reasons
+from django_pgjobs.administration.operations import erasure, reasons
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
 from django_pgjobs.definitions.arguments import codec, payloads
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
@@ -20,7 +20,13 @@ from django_pgjobs.definitions.gates import breakers, limits
 from django_pgjobs.definitions.schedules import declaration, expressions, previews
 from django_pgjobs.definitions.steps import journal, waits
 from django_pgjobs.definitions.validation import CHUNK_SIZES, MAX_NAME_BYTES, PRIORITIES
-from django_pgjobs.exceptions import EnqueueError, InvalidOption, InvalidSchedule, PayloadTooLarge
+from django_pgjobs.exceptions import (
+    EnqueueError,
+    InvalidOption,
+    InvalidSchedule,
+    OperationError,
+    PayloadTooLarge,
+)
 from django_pgjobs.mail import sizes
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
@@ -54,6 +60,13 @@ def test_the_name_of_a_batch_is_bounded(db):
         enqueue_batch([], name="x" * (MAX_BATCH_NAME_BYTES + 1))
 
     assert enqueue_batch([], name="x" * MAX_BATCH_NAME_BYTES).id
+
+
+def test_the_text_of_an_erasure_is_bounded():
+    with pytest.raises(OperationError, match="1,000"):
+        erasure.Person(text="x" * 1001)
+
+    assert erasure.Person(text="x" * 1000).text
 
 
 def test_a_preview_is_bounded(db):
@@ -159,6 +172,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Times in a schedule's preview": f"{previews.MAX_COUNT:,}",
         "Duration as text": f"{parsing.errors._MAX_TEXT} characters",
         "Reason for an operator's action": f"{reasons._REASON_BYTES:,} bytes",
+        "Text to erase": f"{erasure._LONGEST_TEXT:,} characters",
         "Jitter": f"{declaration.LONGEST_JITTER.total_seconds() / 3600:.0f} hours",
         "Weight of a queue": f"{MAX_WEIGHT:,}",
         "Shards": f"{MAX_SHARDS}",

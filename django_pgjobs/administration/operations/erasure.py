@@ -51,6 +51,8 @@ from .selection import BATCH, batched
 
 ERASE_JOB: Final = "django_pgjobs.erase_job"
 _SHORTEST_TEXT: Final = 4
+#: The search builds a pattern for each character of each spelling, so a pasted file would hang it.
+_LONGEST_TEXT: Final = 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +72,7 @@ class Person:
 
     Raises:
         OperationError: all values are missing or blank, a value can't occur in a job, or the text
-            is too short to identify one person.
+            is too short to identify one person, or has more than 1,000 characters.
     """
 
     tag: str | None = None
@@ -95,6 +97,11 @@ class Person:
             raise OperationError(
                 f"The text must have at least {_SHORTEST_TEXT} characters, or it would match "
                 "other people's jobs. Use a tag or an argument instead."
+            )
+        if has_text and len(self.text or "") > _LONGEST_TEXT:
+            raise OperationError(
+                f"The text must have at most {_LONGEST_TEXT:,} characters. Give each name or "
+                "address as a text of its own."
             )
 
 
