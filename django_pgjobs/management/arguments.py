@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from argparse import ArgumentParser, ArgumentTypeError
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from math import inf
@@ -130,6 +130,17 @@ def integer(text: str) -> int:
     """Parse an integer."""
     with _as_argument_error():
         return parse_integer(text)
+
+
+def integer_or_none(text: str) -> int | str:
+    """Parse an integer or "none", which stays text because None means that it wasn't given."""
+    return "none" if text.strip().lower() == "none" else integer(text)
+
+
+def read_numbers(options: dict[str, Any], names: Iterable[str]) -> dict[str, int | None]:
+    """Return those of some ``integer_or_none`` options that were given."""
+    given = {name: options[name] for name in names if options[name] is not None}
+    return {name: None if value == "none" else value for name, value in given.items()}
 
 
 def positive(text: str) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, ClassVar, Protocol, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self
 
 from django.db import models
 from django.db.models.expressions import RawSQL
@@ -24,7 +24,7 @@ from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_fiel
 from ..parsing.tenants import Tenant
 from ..states import WAITING, EndReason, JobStatus, Outcome
 from ..translation import gettext_lazy as _
-from .manager import JobDatabaseManager
+from .manager import JobDatabaseManager, M
 
 #: The expression behind ``claim_order``, exactly as in the migration.
 CLAIM_ORDER = (
@@ -40,7 +40,7 @@ class _Job(Protocol):
     def definition(self) -> Any: ...
 
 
-class JobQuerySet(models.QuerySet[Any]):
+class JobQuerySet(models.QuerySet[M]):
     """Chainable filters for jobs, for example ``pending().of_queue("email")``."""
 
     # The app replaces it with ``registry.stored_names``, which is in a higher layer.
@@ -99,7 +99,15 @@ class JobQuerySet(models.QuerySet[Any]):
         return JobHistory(job, attempts)
 
 
-JobManager = JobDatabaseManager.from_queryset(JobQuerySet)
+if TYPE_CHECKING:
+
+    class JobManager(JobQuerySet[M], JobDatabaseManager[M]):
+        """Has the methods of both, because pyright can't follow ``from_queryset()``."""
+
+        def __get__(self, instance: None, owner: type[Any]) -> Self: ...  # type: ignore[override]
+
+else:
+    JobManager = JobDatabaseManager.from_queryset(JobQuerySet)
 
 
 class BaseJob(models.Model):
@@ -182,7 +190,7 @@ class ActiveJob(BaseJob):
     inspect_until = models.DateTimeField(editable=False, null=True)
     inspection = models.JSONField(editable=False, null=True)
 
-    objects = JobManager()
+    objects: ClassVar[JobManager[Self]] = JobManager()
 
     class Meta:
         db_table = "jobs_active"
@@ -217,7 +225,7 @@ class CompletedJob(BaseJob):
     # The gate that blocked the job when it expired.
     cause_gate = models.TextField(editable=False, null=True)
 
-    objects = JobManager()
+    objects: ClassVar[JobManager[Self]] = JobManager()
 
     class Meta:
         db_table = "jobs_completed"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from types import EllipsisType
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from django.conf import settings as django_settings
 from django.db import transaction
@@ -269,7 +269,7 @@ def put_schedule(
             row.refresh_from_db(using=get_settings().database)
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
-    return cast("CronSchedule", row)
+    return row
 
 
 def _find_job(

@@ -51,7 +51,7 @@ def find_erasable_hooks(
     for model in (ActiveJob, CompletedJob):
         celery_hooks = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
         for hook_id, meta in celery_hooks.values_list("pk", "meta"):
-            del hooks[hook_id]
+            del hooks[JobId(hook_id)]
             if clears_celery_meta and meta:
                 for table in (ActiveJob, CompletedJob):
                     table.objects.filter(pk=hook_id).update(meta=None)
@@ -61,7 +61,7 @@ def find_erasable_hooks(
 def find_task_ids(ids: list[JobId]) -> list[str]:
     """Return the task ids under which Celery has stored the results and errors of these jobs."""
     tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
-    task_ids = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
+    task_ids = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True) if meta]
     # Celery copies an error to the rest of the task's chain, and to the body of its chord.
     for job in tasks.filter(status=JobStatus.DEAD):
         outline = task_outline(job, allows_custom_serializers=True) or {}
@@ -81,7 +81,7 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
     """
     hooks = find_hook_jobs(get_connection(), ids)
     waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
-    parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
+    parents = [hooks[JobId(hook_id)] for hook_id in waiting.values_list("pk", flat=True)]
     jobs = CompletedJob.objects.filter(pk__in=parents)
     outlines = {job.pk: task_outline(job, allows_custom_serializers=True) for job in jobs}
     yield

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from typing import Any, Final
+from typing import Any
 
 from django.core.management.base import CommandError
 
@@ -18,17 +18,10 @@ from ...conf import get_connection
 from ...schema.gate_names import gate_label
 from ...shards import ask_each
 from ...store.monitoring.stuck import list_limit_rules
-from ..arguments import add_reason_option, integer, tenant
+from ..arguments import add_reason_option, integer_or_none, read_numbers, tenant
 from ..interaction import shell_user
 from ..options import Many
 from ..shard_command import DatabaseCommand
-
-#: Written in place of a number, this removes the override.
-_DEFAULT: Final = "default"
-
-
-def _number_or_default(text: str) -> int | str:
-    return _DEFAULT if text.strip().lower() == _DEFAULT else integer(text)
 
 
 class Command(DatabaseCommand):
@@ -42,9 +35,9 @@ class Command(DatabaseCommand):
         ):
             parser.add_argument(
                 flag,
-                type=_number_or_default,
+                type=integer_or_none,
                 metavar="N",
-                help=f"{meaning} 0 pauses the jobs, and '{_DEFAULT}' removes the override.",
+                help=f"{meaning} 0 pauses the jobs, and none removes the override.",
             )
         parser.add_argument(
             "--resume", action="store_true", help="End the wait after LimitExhausted."
@@ -63,10 +56,9 @@ class Command(DatabaseCommand):
         name = options["name"]
         reason = options["reason"]
         resume = options["resume"]
-        given = {option: options[option] for option in COLUMNS if options[option] is not None}
-        if not (given or resume):
+        numbers = read_numbers(options, COLUMNS)
+        if not (numbers or resume):
             raise CommandError("Specify --concurrency, --per-period or --resume.")
-        numbers = {option: None if value == _DEFAULT else value for option, value in given.items()}
         if options["tenant"] is None and not options["key"]:
             subject = name
             override_limit(shell_user(), name, reason, resume=resume, **numbers)
@@ -76,7 +68,7 @@ class Command(DatabaseCommand):
             override_key(shell_user(), name, key, reason, resume=resume, **numbers)
 
         label = gate_label(subject)
-        lines = [f"{label}: {option} is {value}" for option, value in given.items()]
+        lines = [f"{label}: {option} override is {options[option]}" for option in numbers]
         if resume:
             lines.append(f"{label}: resumed")
         is_paused = _is_paused(subject)

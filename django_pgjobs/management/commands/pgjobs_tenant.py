@@ -16,14 +16,10 @@ from ...observability.database.schema import require_schema
 from ...observability.tenant_keys import read_tenant_labels
 from ...observability.tenant_names import format_tenant
 from ...shards import on_shard, shard_of_tenant
-from ..arguments import add_reason_option, in_seconds, integer, tenant
+from ..arguments import add_reason_option, in_seconds, integer_or_none, read_numbers, tenant
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..names import list_ids
 from ..shard_command import DatabaseCommand
-
-
-def _number_or_none(text: str) -> int | str:
-    return "none" if text.lower() == "none" else integer(text)
 
 
 class Command(DatabaseCommand):
@@ -32,10 +28,10 @@ class Command(DatabaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("tenant", type=tenant, help="The tenant's id, UUID, name or key.")
         parser.add_argument(
-            "--cap", type=_number_or_none, help="How many of its jobs may run at once, or none."
+            "--cap", type=integer_or_none, help="How many of its jobs may run at once, or none."
         )
         parser.add_argument(
-            "--weight", type=_number_or_none, help="Its share, from 1 to 1000, or none."
+            "--weight", type=integer_or_none, help="Its share, from 1 to 1000, or none."
         )
         parser.add_argument(
             "--offboard",
@@ -55,11 +51,7 @@ class Command(DatabaseCommand):
         add_no_input_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        numbers = {
-            name: None if options[name] == "none" else options[name]
-            for name in ("cap", "weight")
-            if options[name] is not None
-        }
+        numbers = read_numbers(options, ["cap", "weight"])
         if options["offboard"] and numbers:
             raise CommandError("--offboard can't be combined with --cap or --weight.")
         needs_offboard = options["timeout"] or options["run_hooks"] or options["dry_run"]

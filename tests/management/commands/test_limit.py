@@ -30,13 +30,13 @@ def sync(declare, started):
     return sync
 
 
-def test_zero_pauses_the_jobs_and_default_removes_the_override(sync, started, capsys):
+def test_zero_pauses_the_jobs_and_none_removes_the_override(sync, started, capsys):
     sync.enqueue(account=7)
 
     call_command("pgjobs_limit", "crm", "--concurrency", "0", "--reason", "They are down.")
     run_jobs()
     assert started == []
-    call_command("pgjobs_limit", "crm", "--concurrency", "default")
+    call_command("pgjobs_limit", "crm", "--concurrency", "none")
     run_jobs()
 
     assert started == [7]

@@ -30,6 +30,7 @@ EXAMPLES = {
     "pgjobs_drain": ["host", "host --undo"],
     "pgjobs_limit": ["api --concurrency 2 --per-period 5"],
     "pgjobs_breaker": ["probe bank", "close bank", "open bank"],
+    "pgjobs_tenant": ["7 --cap 2", "7 --offboard"],
     "pgjobs_encrypt": ["", "--dry-run"],
     "pgjobs_sweep": [""],
     "pgjobs_environment": [""],
