@@ -195,10 +195,12 @@ def _find_buttons(
 ) -> list[tuple[object, str]]:
     """Return the label and URL of each action that the user may take."""
     actions: dict[str, TenantConfirmation] = {}
-    if row and row.is_paused:
-        actions["resume"] = RESUME
-    if not (row and row.is_paused) or row.paused_until:
+    if row is None or not row.is_paused:
         actions["pause"] = PAUSE
+    else:
+        actions["resume"] = RESUME
+        if row.paused_until:
+            actions["pause"] = replace(PAUSE, label=_("Extend the pause…"))
     actions["cap"] = CAP
     if tenant:
         actions |= {"offboard": OFFBOARD, "erase": ERASE}

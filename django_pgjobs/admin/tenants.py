@@ -71,8 +71,8 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         "tenant": lambda: views.tenant_detail.show_tenant,
         "pause": lambda: views.tenant_caps.PAUSE.view,
         "resume": lambda: views.tenant_caps.RESUME.view,
-        "offboard": lambda: views.tenant_detail.OFFBOARD.view,
-        "erase": lambda: views.tenant_detail.ERASE.view,
+        "offboard": lambda: views.tenant_removal.OFFBOARD.view,
+        "erase": lambda: views.tenant_removal.ERASE.view,
         "cap": lambda: views.tenant_caps.CAP.view,
         "uncap": lambda: views.tenant_caps.UNCAP.view,
     }

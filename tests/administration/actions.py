@@ -18,6 +18,7 @@ from django_pgjobs.administration.operations import (
     limits,
     moves,
     mutes,
+    pause_ends,
     priorities,
     queues,
     reassignments,
@@ -117,6 +118,10 @@ ACTS = {
     "ask": lambda who: bulk.ask(who, "cancel", ANY, total=1),
     "stop": lambda who: bulk.stop(who, bulk.ask(None, "cancel", ANY, total=1).pk),
     "pause": lambda who: operations.pause(who, "email"),
+    "change_pause": lambda who: (
+        factories.PausedQueueFactory(queue_name="later")
+        and pause_ends.change_pause(who, "later", until=None)
+    ),
     "resume": lambda who: (
         factories.PausedQueueFactory(queue_name="bulk") and operations.resume(who, "bulk")
     ),

@@ -78,7 +78,7 @@ ACTIONS = {
     ),
     "pause": Action(
         call(ops.pause, "email"),
-        form("queueconfig/pause/?", queue="email", until="open"),
+        form("queueconfig/pause/?", queue="email"),
         "pause email",
     ),
     "pause job": Action(

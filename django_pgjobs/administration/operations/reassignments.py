@@ -39,6 +39,7 @@ from ..access.audit import record
 from ..access.tenants import filter_by_tenants, may_access_tenant, tenant_scope
 from ..all_shards import on_all_shards, on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
+from ..job_names import name_of_job
 from ..tenant_inputs import resolve_tenant
 from .forecasts import ALREADY_THERE, FINISHED, Batches
 from .moves import MOVE_JOB, JobMove
@@ -160,7 +161,9 @@ def _reassign(
                 details=details,
             )
         wake_queues(get_connection(), Counter(job.queue_name for job in jobs if job.pk in moved))
-        unblock_after_commit(gate for job in jobs for gate in _gates(job, moved.get(job.pk)))
+        unblock_after_commit(
+            gate for job in jobs for gate in _gates(job, moved.get(JobId(job.pk)))
+        )
     locked = [JobId(job.pk) for job in jobs]
     return [FoundForMove(pk, is_moved=pk in moved, refusal=refused.get(pk, "")) for pk in locked]
 
@@ -272,7 +275,7 @@ def copy_finished_keys(actor: Actor, wanted: UnfinishedFilter, *, reason: str = 
     Otherwise their work could be done again. Only the filter's job and tenant select keys.
     """
     require(actor, MOVE_JOB)
-    definitions = [registry.load(wanted.job)] if wanted.job else list(registry)
+    definitions = [registry.load(name_of_job(wanted.job))] if wanted.job else list(registry)
     names = [name for job in definitions if job and job.tenant_by for name in job.names]
     keys = JobKey.objects.filter(job_name__in=names, expires_at__gt=Now())
     keys = keys.exclude(idempotency_key__regex=f"^({KEY}|{DEBOUNCE})-?[0-9]+/[0-9a-f]{{32}}")

@@ -168,7 +168,7 @@ def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, bool]:
     It is one statement per shard, so it can't miss both a job that ends and what that enqueued.
     """
 
-    def read() -> list[tuple[JobId, bool]]:
+    def read() -> list[tuple[int, bool]]:
         # The hooks of Celery tasks only keep the books. Without them, a chord would wait forever.
         jobs = ActiveJob.objects.filter(tenant_id=tenant_id).exclude(job_name=SETTLE)
         if run_hooks:
@@ -178,7 +178,8 @@ def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, bool]:
             jobs = jobs.exclude(is_hook)
         return list(jobs.values_list("pk", "cancel_requested"))
 
-    return dict(job for jobs in read_all_shards(read).values() for job in jobs)
+    shards = read_all_shards(read).values()
+    return {JobId(pk): is_stopping for jobs in shards for pk, is_stopping in jobs}
 
 
 def _delete_settings(actor: Actor, tenant_id: int, reason: str) -> None:
