@@ -15,10 +15,10 @@ from ..administration.access.actors import has_permission
 from ..administration.access.tenants import may_access_tenant
 from ..administration.operations import tenant_caps
 from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, LARGEST_CAP
+from ..administration.tenant_names import find_tenant_id, format_tenant
 from ..exceptions import OperationError
 from ..models import TenantConfig
 from ..observability.tenant_keys import read_tenant_labels
-from ..observability.tenant_names import find_tenant_id, format_tenant
 from ..shards import on_shard
 from ..translation import gettext as _
 from ..translation import gettext_lazy
@@ -26,9 +26,9 @@ from .common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
 from .common.links import parse_url_id
 from .common.tabs import tenant_url
+from .common.tenancy import is_being_moved
 from .confirmations.base import Confirmation, Prompt
 from .job_names.actions import PauseJobForm
-from .tenants import is_being_moved
 
 
 class Tenant(NamedTuple):

@@ -17,10 +17,10 @@ from django.utils import timezone
 
 from ..administration.access.actors import has_permission
 from ..administration.access.tenants import may_access_tenant, tenant_scope
+from ..administration.tenant_names import find_tenant_id, format_tenant
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
 from ..observability.tenant_keys import read_tenant_labels
-from ..observability.tenant_names import find_tenant_id, format_tenant
 from ..states import EVENT_JOBS, JobStatus
 from ..translation import gettext as _
 from .common.base import ExtraPagesAdmin, may_see_payloads

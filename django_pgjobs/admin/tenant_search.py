@@ -14,12 +14,12 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
+from ..administration import tenant_names
 from ..administration.access.tenants import may_access_tenant, tenant_scope
+from ..administration.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
+from ..administration.typed_tenants import find_tenant_by_key
 from ..conf import get_settings
-from ..observability import tenant_names
 from ..observability.tenant_keys import read_tenant_labels
-from ..observability.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
-from ..observability.typed_tenants import find_tenant_by_key
 from ..shards import shard_of_tenant
 from ..translation import gettext as _
 from .common.base import BIGINT, ExtraPagesAdmin, may_see_payloads

@@ -10,10 +10,9 @@ from django.db import transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
 from ..administration.access.tenants import may_access_tenant
-from ..conf import get_connection, get_settings
+from ..administration.tenant_names import find_tenant_id
+from ..conf import get_settings
 from ..models import TenantConfig
-from ..observability.tenant_names import find_tenant_id
-from ..store.shards.ids import list_held_tenants
 from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .common.base import ConfigAdmin, reason_field
@@ -125,10 +124,14 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
             self.message_user(request, views.tenant_caps.describe_cap(title, 0), messages.WARNING)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_change_permission(request, obj) and not is_being_moved(obj)
+        return super().has_change_permission(request, obj) and not views.tenancy.is_being_moved(
+            obj
+        )
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_delete_permission(request, obj) and not is_being_moved(obj)
+        return super().has_delete_permission(request, obj) and not views.tenancy.is_being_moved(
+            obj
+        )
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
@@ -145,13 +148,3 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.tenant_pages.read_list(self, request)
-
-
-def is_being_moved(row: TenantConfig | None) -> bool:
-    """Return whether the tenant is being moved to another shard.
-
-    During a move, only the tenant's cap keeps its jobs from running.
-    """
-    if row is None or not get_settings().shards:
-        return False
-    return row.pk in list_held_tenants(get_connection())

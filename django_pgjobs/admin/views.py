@@ -19,7 +19,7 @@ from . import (
     worker_pages,
 )
 from .audit import pages as audit_pages
-from .common import changelists, markup, tags, tenancy, tenant_labels, timeouts
+from .common import changelists, markup, missing_rows, tags, tenancy, tenant_labels, timeouts
 from .confirmations import bulk
 from .gates import (
     batch_actions,
@@ -63,6 +63,7 @@ __all__ = [
     "limit_pauses",
     "limits",
     "markup",
+    "missing_rows",
     "monitoring_lists",
     "name_actions",
     "name_pages",

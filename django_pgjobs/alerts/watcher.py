@@ -38,6 +38,7 @@ from typing import Any, Final, NamedTuple
 
 import psycopg
 
+from ..administration.tenant_names import replace_hashed_ids
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.attempts.denials import ConnectionFailed, classify_denial
 from ..definitions.registry import registry
@@ -51,7 +52,6 @@ from ..observability.status.lateness import MAX_GATES_PER_KIND
 from ..observability.status.named_tenants import find_hashed_tenants
 from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, problem_key
 from ..observability.tenant_keys import tenant_labels_for_alerts
-from ..observability.tenant_names import replace_hashed_ids
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.lending import borrow_instead_of

@@ -12,8 +12,8 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ..observability.tenant_names import AmbiguousName, find_tenant_id
-from ..observability.typed_tenants import TEXT_PREFIX, read_tenant
+from ..administration.tenant_names import AmbiguousName, find_tenant_id
+from ..administration.typed_tenants import TEXT_PREFIX, read_tenant
 from ..parsing import (
     ParseError,
     parse_datetime,

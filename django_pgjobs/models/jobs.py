@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, cast
 
 from django.db import models
 from django.db.models.expressions import RawSQL
@@ -76,7 +76,7 @@ class JobQuerySet(models.QuerySet[M]):
             return self.filter(job_name__in=definition.names)
         if callable(job_name) or hasattr(job_name, "enqueue"):
             raise TypeError(f"{job_name!r} is not declared with @job. Pass the job's name.")
-        return self.filter(job_name__in=JobQuerySet._stored_names(job_name))
+        return self.filter(job_name__in=JobQuerySet._stored_names(cast(str, job_name)))
 
     def of_tenant(self, tenant_id: Tenant) -> Self:
         """Return the jobs of one tenant."""

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Final
 
 from ..administration.access.actors import display_message
+from ..administration.tenant_names import replace_hashed_ids
 from ..conf import get_connection
 from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
@@ -51,7 +52,6 @@ from .jobs.steps import explain_wait, find_failed_step, find_wait
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, format_job_count
 from .tenant_keys import tenant_labels_for_jobs
-from .tenant_names import replace_hashed_ids
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10

@@ -17,6 +17,7 @@ from uuid import UUID
 from django.db.models import QuerySet
 from django.db.models.fields.json import KT
 
+from ..administration.tenant_names import read_tenant_names
 from ..conf import get_connection
 from ..models.jobs import BaseJob
 from ..parsing.tenants import HashedTenant, may_be_hash, with_stored_key
@@ -24,7 +25,6 @@ from ..schema.job_meta import TENANT_KEY
 from ..store.execute import Executor
 from ..store.monitoring.server import read_with_timeout
 from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
-from .tenant_names import read_tenant_names
 
 #: The most unfinished jobs that are read to find keys.
 _READ_AT_MOST: Final = 10_000

@@ -11,10 +11,10 @@ from django.utils.html import strip_tags
 
 from django_pgjobs import tenant_number
 from django_pgjobs.admin.quotas import QuotaAdmin
+from django_pgjobs.administration.tenant_names import replace_hashed_ids
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import JobWorker, Quota
 from django_pgjobs.observability.status.health import read_health
-from django_pgjobs.observability.tenant_names import replace_hashed_ids
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.admin.costs import cost_of

@@ -7,7 +7,7 @@ from django.contrib.auth.models import Group
 from django.db import Error, connections, transaction
 
 from django_pgjobs import monitoring
-from django_pgjobs.observability.tenant_names import read_tenant_names
+from django_pgjobs.administration.tenant_names import read_tenant_names
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ from ...administration import bulk
 from ...administration.access.actors import actor_name, has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.bulk.work import count_recent_outcomes
+from ...administration.tenant_names import find_tenant_id, replace_hashed_ids
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...observability.tenant_names import find_tenant_id, replace_hashed_ids
 from ...parsing.tenants import may_be_hash
 from ...shards import on_shard
 from ...store.redrives import OutcomeCounts

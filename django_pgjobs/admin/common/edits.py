@@ -13,6 +13,7 @@ from typing import Any
 from django import forms
 from django.db import models, transaction
 from django.utils.html import format_html, html_safe
+from django.utils.safestring import SafeString
 from django.utils.text import Truncator
 
 from ...conf import get_connection, get_settings, get_shards
@@ -41,7 +42,7 @@ class _RememberingField(forms.BoundField):
     def hash_name(self) -> str:
         return f"shown-{self.html_name}"
 
-    def __str__(self) -> str:
+    def __str__(self) -> SafeString:
         if not self.is_stored:
             return super().__str__()
         html = '{}<input type="hidden" name="{}" value="{}" autocomplete="off">'

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from django import forms
 
+from ...administration.typed_tenants import read_tenant
 from ...definitions.definition import JobDefinition
 from ...observability.durations import local_time
-from ...observability.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_datetime, parse_duration, parse_integer
 from ...translation import gettext as _
 from ...translation import gettext_lazy

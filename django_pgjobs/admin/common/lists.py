@@ -4,23 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.contrib import messages
 from django.contrib.admin.utils import unquote
 from django.core.exceptions import PermissionDenied
-from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.http import HttpRequest, HttpResponse
 from django.utils.text import capfirst
 
-from ...translation import gettext as _
 from ..lazy import views
 from .base import ExtraPagesAdmin, ReadOnlyAdmin
-from .links import admin_url
-
-
-def redirect_from_missing(page: ExtraPagesAdmin, request: HttpRequest, key: str) -> HttpResponse:
-    """Lead to the list, and say that a row is gone. One that the user may not see is gone too."""
-    name = f"{capfirst(page.opts.verbose_name)} {views.markup.shorten(key)}"
-    page.message_user(request, _("%(name)s no longer exists.") % {"name": name}, messages.WARNING)
-    return HttpResponseRedirect(admin_url(request, page.opts.model_name))
 
 
 class ListPage(ExtraPagesAdmin):
@@ -68,7 +58,7 @@ class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
             raise PermissionDenied
         row = self.get_object(request, unquote(object_id))
         if row is None:
-            return redirect_from_missing(self, request, unquote(object_id))
+            return views.missing_rows.redirect_from_missing(self, request, unquote(object_id))
         if not self.has_view_permission(request, row):
             raise PermissionDenied
         context = self.read_row(request, row) | (extra_context or {})

@@ -18,9 +18,9 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.http import urlencode
 
 from ...administration.access.tenants import tenant_scope
+from ...administration.tenant_names import find_tenant_id
 from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
-from ...observability.tenant_names import find_tenant_id
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
 from ...translation import gettext as _

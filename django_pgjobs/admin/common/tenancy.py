@@ -10,8 +10,9 @@ from django.db.models.functions import Now
 from django.http import HttpRequest
 
 from ...conf import get_connection, get_settings
-from ...models import DatabaseState
+from ...models import DatabaseState, TenantConfig
 from ...store.maintenance.database_state import has_tenants
+from ...store.shards.ids import list_held_tenants
 from .timeouts import with_timeout
 
 _REQUEST_ATTRIBUTE: Final = "_pgjobs_shows_tenants"
@@ -56,3 +57,13 @@ def _read_has_tenants() -> bool:
     recent = DatabaseState.objects.filter(read_at__gt=Now() - _TRUSTED_FOR)
     last_answer = recent.values_list("facts__has_tenants", flat=True).first()
     return has_tenants(get_connection()) if last_answer is None else bool(last_answer)
+
+
+def is_being_moved(row: TenantConfig | None) -> bool:
+    """Return whether the tenant is being moved to another shard.
+
+    During a move, only the tenant's cap keeps its jobs from running.
+    """
+    if row is None or not get_settings().shards:
+        return False
+    return row.pk in list_held_tenants(get_connection())

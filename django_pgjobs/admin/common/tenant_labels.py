@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from django.http import HttpRequest
 
 from ...administration.access.tenants import tenant_scope
+from ...administration.tenant_names import find_hashed_ids, replace_hashed_ids
 from ...observability.tenant_keys import read_tenant_labels
-from ...observability.tenant_names import find_hashed_ids, replace_hashed_ids
 from .base import may_see_payloads
 
 

@@ -30,7 +30,7 @@ from ...shards import on_shard
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField
 from ..common.links import admin_url
-from ..common.lists import redirect_from_missing
+from ..common.missing_rows import redirect_from_missing
 from ..common.tenant_labels import label_tenants
 
 if TYPE_CHECKING:

@@ -136,7 +136,7 @@ class RescheduleForm(BulkForm):
 class _RateField(forms.FloatField):
     """Accepts a decimal point or a decimal comma, in any language."""
 
-    def to_python(self, value: Any) -> float | None:
+    def to_python(self, value: Any) -> Any:
         try:
             return float(parse_decimal(value, marks=".,")) if value and value.strip() else None
         except ParseError as error:

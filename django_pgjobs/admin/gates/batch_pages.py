@@ -23,11 +23,11 @@ from django.utils.http import urlencode
 
 from ...administration.access.actors import has_permission
 from ...administration.operations import REDRIVE_JOB
+from ...administration.tenant_names import format_tenant
 from ...conf import get_connection
 from ...models import ActiveJob, AuditEntry, JobBatch
 from ...observability.durations import duration
 from ...observability.tenant_keys import read_tenant_labels
-from ...observability.tenant_names import format_tenant
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -40,7 +40,8 @@ from ...translation import gettext as _
 from ..common.base import BIGINT, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import parse_url_id
-from ..common.lists import ListPage, redirect_from_missing
+from ..common.lists import ListPage
+from ..common.missing_rows import redirect_from_missing
 from ..common.timeouts import with_timeout
 from .batch_actions import CANCEL
 

@@ -10,8 +10,8 @@ from django.http import HttpRequest
 from ...administration import operations
 from ...administration.access.actors import User, has_permission
 from ...administration.job_names import without_included
+from ...administration.tenant_names import replace_hashed_ids
 from ...models import Breaker
-from ...observability.tenant_names import replace_hashed_ids
 from ...translation import gettext as _
 from ..common.tenant_labels import visible_tenant_labels
 from ..common.timeouts import with_timeout

@@ -21,12 +21,12 @@ from ...administration.access.actors import has_permission
 from ...administration.operations import MANAGE_BREAKER
 from ...administration.operations.limit_keys import find_limit_declarations
 from ...administration.operations.limits import CHANGE_LIMIT
+from ...administration.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_keys import read_tenant_labels
-from ...observability.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...parsing.tenants import hash_text_key
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held

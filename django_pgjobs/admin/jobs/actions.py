@@ -39,7 +39,7 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url
-from ..common.lists import redirect_from_missing
+from ..common.missing_rows import redirect_from_missing
 from ..confirmations.base import Confirmation
 from .action_forms import PriorityForm, TimeForm
 from .clone_form import CloneForm

@@ -18,6 +18,7 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
 from ...administration.access.actors import display_message
+from ...administration.tenant_names import replace_hashed_ids
 from ...celery.display import mask_secrets, summarize
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
@@ -32,7 +33,6 @@ from ...models.jobs import id_of_completing_job
 from ...observability.database.findings import format_number
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
-from ...observability.tenant_names import replace_hashed_ids
 from ...schema.gate_names import gate_label
 from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus

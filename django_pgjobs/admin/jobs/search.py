@@ -26,7 +26,7 @@ from django.db import models
 from django.db.models import Q
 
 from ...administration.job_names import with_former_names
-from ...observability.typed_tenants import read_tenant
+from ...administration.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_datetime, parse_id
 from ...states import JobStatus
 from ...translation import gettext as _

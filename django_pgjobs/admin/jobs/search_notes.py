@@ -11,10 +11,10 @@ from django.utils.http import urlencode
 from django.utils.text import Truncator
 
 from ...administration.access.tenants import tenant_scope
+from ...administration.tenant_names import find_tenant_id
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
-from ...observability.tenant_names import find_tenant_id
 from ...parsing.suggestions import nearest
 from ...translation import gettext as _
 from ..common.shards import with_shard

@@ -24,11 +24,11 @@ from ...administration.access.actors import User
 from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming
 from ...administration.operations import schedules
+from ...administration.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ...conf import get_connection
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
 from ...observability.durations import local_time
-from ...observability.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
 from ...translation import gettext as _

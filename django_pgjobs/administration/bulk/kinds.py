@@ -39,7 +39,9 @@ class Kind:
     options: tuple[str, ...] = ()
     tracks_outcomes: bool = False
 
-    def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
+    def forecast(
+        self, batches: forecasts.Batches, **options: Any
+    ) -> tuple[forecasts.Skips, forecasts.Skips]:
         """Return the jobs that ``run`` would skip, and notes on the others."""
         forecast = self.dry_run(batches, **options)
         if isinstance(forecast, tuple):

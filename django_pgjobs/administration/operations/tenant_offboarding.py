@@ -176,7 +176,8 @@ def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, bool]:
             failures = JobDependency.objects.filter(is_batch=False, wants="failure")
             is_hook = Exists(failures.filter(job_id=OuterRef("pk"), status__isnull=False))
             jobs = jobs.exclude(is_hook)
-        return list(jobs.values_list("pk", "cancel_requested"))
+        rows = jobs.values_list("pk", "cancel_requested")
+        return [(JobId(job_id), is_stopping) for job_id, is_stopping in rows]
 
     shards = read_all_shards(read).values()
     return {JobId(pk): is_stopping for jobs in shards for pk, is_stopping in jobs}

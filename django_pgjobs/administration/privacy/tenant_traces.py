@@ -41,12 +41,12 @@ def erase_copies(tenant_id: int, ids: list[JobId]) -> None:
     """Erase the results that these finished jobs got from deleted ones, and their own batches."""
     dependencies = JobDependency.objects.filter(job_id__in=ids)
     _erase_results(dependencies)
-    batch_ids = {
+    candidates = {
         *CompletedJob.objects.filter(pk__in=ids).values_list("batch_id", flat=True),
         *dependencies.filter(is_batch=True).values_list("parent_id", flat=True),
     }
     # A job that is merely watched has its own id there.
-    if batch_ids := batch_ids.difference(ids, [None]):
+    if batch_ids := set(filter(None, candidates)).difference(ids):
         own_ids = batch_ids - _find_shared_batches(tenant_id, batch_ids)
         _erase_results(BatchOutcome.objects.filter(batch_id__in=own_ids))
         JobBatch.objects.filter(pk__in=own_ids).exclude(name="").update(name="")
@@ -67,7 +67,7 @@ def _find_shared_batches(tenant_id: int, batch_ids: set[int]) -> set[int]:
         members = others.filter(batch_id__in=batch_ids).values_list("batch_id", flat=True)
         waiting = dependencies.filter(Exists(others.filter(pk=OuterRef("job_id"))))
         shared.update(members.distinct(), waiting.values_list("parent_id", flat=True))
-    return shared
+    return batch_ids & shared
 
 
 def erase_keys(tenant_id: int) -> None:

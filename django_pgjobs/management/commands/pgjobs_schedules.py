@@ -22,6 +22,7 @@ from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...administration.cron.waiting_runs import list_waiting_runs
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
+from ...administration.tenant_names import format_tenant
 from ...definitions.registry import registry
 from ...definitions.schedules.dates import in_utc, read_date, warn_of_past_end
 from ...definitions.schedules.mistakes import find_mistakes
@@ -31,7 +32,6 @@ from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
 from ...observability.tenant_keys import read_tenant_labels
-from ...observability.tenant_names import format_tenant
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
 from ...shards import ask_each

@@ -12,6 +12,7 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...administration.operations.inspections import inspect_job
+from ...administration.tenant_names import format_tenant, read_tenant_names
 from ...celery.display import readable_arguments, show_call
 from ...celery.messages import find_task_id, read_call
 from ...definitions.arguments.guards import unguard_payload, unguard_value
@@ -26,7 +27,6 @@ from ...observability.database.schema import require_schema
 from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
 from ...observability.tenant_keys import visible_tenant_keys
-from ...observability.tenant_names import format_tenant, read_tenant_names
 from ...schema.job_meta import TENANT_KEY
 from ...store.monitoring.tenant_keys import StoredKey
 from ..arguments import add_ids_argument

@@ -16,6 +16,7 @@ from django.db.models import QuerySet
 from django.utils.text import Truncator
 
 from ...administration.access.actors import display_actor_name
+from ...administration.tenant_names import format_tenant
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import was_refused
 from ...definitions.registry import registry
@@ -41,7 +42,6 @@ from ...translation import ngettext
 from ..status.job_problems import advice_on_refusal
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
-from ..tenant_names import format_tenant
 from .holds import count_jobs, explain_breaker, rounded_duration
 
 #: How many job names are listed for busy workers.

@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
+from ...administration.tenant_names import format_tenant, read_tenant_names
 from ...store.execute import Executor
 from ...store.monitoring.jobs import TenantCap, list_caps
 from ...store.monitoring.occupancy import SlotHolder, count_late_emails, list_slot_holders
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
 from ...store.monitoring.stuck import LongRun
 from ...translation import gettext as _
-from ..tenant_names import format_tenant, read_tenant_names
 from .lateness import ROWS_AT_MOST
 from .problems import COUNT_AT_MOST
 from .remedies import Action, Remedy, remedy

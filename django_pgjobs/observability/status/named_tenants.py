@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from ...administration.tenant_names import find_hashed_ids
 from ...parsing.tenants import may_be_hash
-from ..tenant_names import find_hashed_ids
 from .health import HealthData
 from .problems import Problem
 

@@ -19,11 +19,11 @@ from typing import Any, Final
 from django.utils import timezone
 from django.utils.formats import date_format
 
+from ...administration.tenant_names import format_tenant, read_tenant_names, replace_hashed_ids
 from ...translation import gettext as _
 from ...translation import ngettext
 from ..database.findings import format_number
 from ..durations import duration, local_time
-from ..tenant_names import format_tenant, read_tenant_names, replace_hashed_ids
 from .remedies import Remedy
 
 #: Job counts stop at this number.

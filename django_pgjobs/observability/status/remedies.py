@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from shlex import quote
 
-from ..tenant_names import replace_hashed_ids
+from ...administration.tenant_names import replace_hashed_ids
 
 
 class Action(Enum):
