@@ -1,4 +1,7 @@
-"""Whether the pages mention tenants. A site that has none sees no tab, column or filter."""
+"""Whether the pages mention tenants, and may edit one.
+
+A site without tenants sees no tab, column or filter for them.
+"""
 
 from __future__ import annotations
 
