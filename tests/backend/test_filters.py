@@ -140,6 +140,40 @@ def test_a_task_has_its_defaults_too():
     assert ids(ActiveJob.objects.of_job(export).exclude(payload__kind="csv")) == {other}
 
 
+@pytest.mark.parametrize(
+    "lookup",
+    [
+        {"payload__kind__isnull": False},
+        {"payload__has_key": "kind"},
+        {"payload__has_keys": ["user_id", "kind"]},
+        {"payload__has_any_keys": ["kind", "rows"]},
+    ],
+    ids=repr,
+)
+def test_a_filter_asks_whether_a_task_was_passed_an_argument_as_it_asks_a_job(lookup):
+    passed = {int(export.enqueue(1, "pdf").id), int(export.enqueue(1, kind="csv").id)}
+    passed.add(collect.enqueue(user_id=1, kind="pdf").id)
+    left_out = {int(export.enqueue(1).id), collect.enqueue(user_id=1).id}
+    jobs = ActiveJob.objects.filter(job_name__in=[export.module_path, collect.name])
+
+    assert ids(jobs.filter(**lookup)) == passed
+    assert ids(jobs.exclude(**lookup)) == left_out
+    assert ids(jobs.filter(payload__kind__isnull=True)) == left_out
+    assert ids(jobs.filter(payload__contained_by={"user_id": 1})) == left_out
+    with pytest.raises(OperationError, match="of_job"):
+        ids(ActiveJob.objects.filter(**lookup))
+
+
+def test_so_it_does_about_a_part_of_an_argument_and_about_the_stored_form():
+    paged = int(export.enqueue(1, "csv", {"page": 2}).id)
+    whole = int(export.enqueue(1, rows={}).id)
+    jobs = ActiveJob.objects.of_job(export)
+
+    assert ids(jobs.filter(payload__rows__has_key="page")) == {paged}
+    assert ids(jobs.filter(payload__rows__page__isnull=True)) == {whole}
+    assert ids(jobs.filter(payload__kwargs__has_key="rows", payload__has_key="args")) == {whole}
+
+
 def test_an_erased_job_has_no_defaults(report):
     report.enqueue(1, "pdf")
     export.enqueue(1, "pdf")
@@ -148,6 +182,7 @@ def test_an_erased_job_has_no_defaults(report):
 
     assert not CompletedJob.objects.of_job(report).filter(payload__layout="csv").exists()
     assert not CompletedJob.objects.of_job(export).filter(payload__kind="csv").exists()
+    assert CompletedJob.objects.of_job(export).filter(payload__has_key=ERASED).exists()
 
 
 @pytest.mark.parametrize(
@@ -202,3 +237,6 @@ def test_an_argument_in_a_file_is_refused(report, settings):
         ids(ActiveJob.objects.of_job(report).filter(payload__columns__contains=[7]))
     with pytest.raises(OperationError, match="file"):
         ids(ActiveJob.objects.of_job(export).filter(payload__rows__contains=[7]))
+    assert ids(ActiveJob.objects.of_job(report).filter(payload__has_key="columns")) == {job.id}
+    with pytest.raises(OperationError, match="file"):
+        ids(ActiveJob.objects.of_job(export).filter(payload__has_key="rows"))

@@ -64,15 +64,8 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
 
         if not (names and isinstance(column, Col)):
             return compile_lookup(lookup)
-        # Collect the query's conditions on the other columns of the same row.
-        conditions = [
-            condition
-            for condition in _conditions_on_rows(lookup, compiler.query.where)
-            if _compares_other_column(condition, column)
-        ]
-        job_names = _job_names_in(conditions)
+        job_names, rows = _find_scope(lookup, column, compiler)
         jobs = find_jobs(job_names) if job_names else _find_jobs_with(names)
-        rows = _select_rows(column.target.model, conditions, compiler)
         for name in names:
             _refuse_if_unreadable(name, job_names, jobs, rows)
         # If the query names Django tasks, look the arguments up inside args and kwargs.
@@ -89,6 +82,35 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
         return f"CASE {cases} ELSE {sql} END", (*own_params, *params)
 
     return guarded
+
+
+def find_readable_tasks(
+    lookup: Any, column: Col, names: list[str], compiler: SQLCompiler
+) -> dict[str, JobDefinition]:
+    """Return the Django tasks of a query that asks whether these arguments were passed.
+
+    Raises:
+        OperationError: SQL can't tell for some task. Another job always stores the names.
+    """
+    job_names, rows = _find_scope(lookup, column, compiler)
+    tasks = find_tasks(names, job_names)
+    for name in names:
+        if not job_names:
+            refuse_unnamed_tasks(name, rows)
+        refuse_celery_tasks(name, find_jobs(job_names))
+        if tasks:
+            _refuse_if_unreadable(name, set(tasks), tasks, rows.filter(job_name__in=list(tasks)))
+    return tasks
+
+
+def _find_scope(lookup: Any, column: Col, compiler: SQLCompiler) -> tuple[set[str], QuerySet[Any]]:
+    """Return the job names and the rows that the conditions on the row's other columns allow."""
+    conditions = [
+        condition
+        for condition in _conditions_on_rows(lookup, compiler.query.where)
+        if _compares_other_column(condition, column)
+    ]
+    return _job_names_in(conditions), _select_rows(column.target.model, conditions, compiler)
 
 
 def _refuse_if_unreadable(

@@ -41,6 +41,7 @@ from .codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, 
 from .encrypted_filters import reads_arguments
 from .guards import GUARD_NAME
 from .order_lookups import ORDER_LOOKUPS
+from .presence_lookups import PRESENCE_LOOKUPS, ArgumentIsNull
 from .text_lookups import TEXT_LOOKUPS
 
 #: A piece of SQL with its parameters.
@@ -65,8 +66,8 @@ def add_payload_lookups(model: type[Model]) -> None:
     It stays a plain ``JSONField``, because libraries look a field up by its exact class.
     """
     field: Any = model._meta.get_field("payload")
-    field.register_lookup(PayloadExact)
-    field.register_lookup(PayloadContains)
+    for lookup in (PayloadExact, PayloadContains, *PRESENCE_LOOKUPS):
+        field.register_lookup(lookup)
     vars(field)["get_transform"] = partial(_get_transform, field)
 
 
@@ -79,7 +80,7 @@ class ArgumentTransform(KeyTransform):
     """An argument, or a part of one."""
 
 
-for _lookup in (*ORDER_LOOKUPS, *TEXT_LOOKUPS):
+for _lookup in (ArgumentIsNull, *ORDER_LOOKUPS, *TEXT_LOOKUPS):
     ArgumentTransform.register_lookup(_lookup)
 
 

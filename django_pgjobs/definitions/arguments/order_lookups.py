@@ -2,11 +2,15 @@
 
 jsonb also orders values of different types, so a stored Decimal would be above every number.
 Such an argument is unknown here, like a missing one, so ``exclude()`` doesn't select it either.
+Only the text of a number, as a request has it, is compared with a number.
 """
 
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Sequence
+from decimal import Decimal
 from typing import Any, Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -20,6 +24,9 @@ from django.db.models.lookups import Range
 from django.db.models.sql.compiler import SQLCompiler
 
 from .encrypted_filters import reads_arguments
+
+#: Python and PostgreSQL read this pattern alike. "007" is a code, not the number 7.
+_NUMBER_TEXT: Final = r"\A-?(0|[1-9][0-9]{0,99})(\.[0-9]{1,99})?\Z"
 
 
 class _WithinType:
@@ -38,7 +45,9 @@ class _WithinType:
             f"CASE jsonb_typeof({argument}) WHEN '{kind}' THEN {comparison} "
             f"WHEN 'null' THEN nullif({comparison}, true) END"
         )
-        return sql, (*argument_params, *params, *params)
+        within_type = sql, (*argument_params, *params, *params)
+        test = connection.operators[self.lookup_name]
+        return _across_types(within_type, (argument, argument_params), test, [self.rhs])
 
 
 class ArgumentGt(_WithinType, KeyTransformGt):
@@ -62,10 +71,13 @@ class ArgumentRange(Range):
 
     @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        if isinstance(self.rhs, list | tuple):
-            for bound in self.rhs:
-                _check_comparable(bound)
-        return self.as_sql(compiler, connection)
+        if not isinstance(self.rhs, list | tuple):
+            return self.as_sql(compiler, connection)
+        for bound in self.rhs:
+            _check_comparable(bound)
+        within_type = self.as_sql(compiler, connection)
+        argument = compiler.compile(self.lhs)
+        return _across_types(within_type, argument, "BETWEEN %s AND %s", self.rhs)
 
 
 ORDER_LOOKUPS: Final[tuple[Any, ...]] = (
@@ -75,6 +87,31 @@ ORDER_LOOKUPS: Final[tuple[Any, ...]] = (
     ArgumentLte,
     ArgumentRange,
 )
+
+
+def _across_types(within_type: Any, argument: Any, test: str, bounds: Sequence[Any]) -> Any:
+    """Extend a comparison to the arguments that are numbers where a bound is text, or the reverse.
+
+    ``within_type`` and ``argument`` are SQL with its parameters, and ``test`` takes the bounds.
+    """
+    if not all(map(_is_number, bounds)):
+        return within_type
+    sql, params = within_type
+    value, value_params = argument
+    text = f"({value} #>> '{{}}')"
+    kinds = ["string" if isinstance(bound, str) else "number" for bound in bounds]
+    is_across = f"jsonb_typeof({value}) <> ANY (%s::text[]) AND {text} ~ %s"
+    return f"CASE WHEN {is_across} THEN {text}::numeric {test} ELSE {sql} END", (
+        *(*value_params, kinds, *value_params, _NUMBER_TEXT),
+        *(*value_params, *(Decimal(str(bound)) for bound in bounds)),
+        *params,
+    )
+
+
+def _is_number(bound: object) -> bool:
+    if isinstance(bound, str):
+        return re.match(_NUMBER_TEXT, bound) is not None
+    return type(bound) in {int, float}
 
 
 def _check_comparable(value: object) -> None:

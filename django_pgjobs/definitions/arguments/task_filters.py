@@ -89,7 +89,10 @@ def compile_for_tasks(
     *,
     compiler: SQLCompiler,
 ) -> tuple[str, Sequence[Any]]:
-    """Compile the WHEN clauses that read these tasks by name, and are unknown if they can't."""
+    """Compile the WHEN clauses that read these tasks by name, and are unknown if they can't.
+
+    The arguments in ``names`` have their defaults.
+    """
     payload, _params = compiler.compile(column)
     job_name = compile_job_name(column, compiler)
     cases = []

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from inspect import Parameter
 from typing import Any, Final
 
-from django.db.models import Q, QuerySet
-from django.db.models.fields.json import KeyTextTransform, KeyTransform
+from django.db.models import F, Q, QuerySet
+from django.db.models.fields.json import HasAnyKeys, HasKey, KeyTextTransform, KeyTransform
 from django.db.models.lookups import Contains
 
 from ...conf import get_settings
@@ -22,7 +22,7 @@ from ..django_tasks import DjangoTaskDefinition
 from ..registry import registry
 from .files import FILE
 from .payloads import ERASED
-from .task_arguments import TASK_FUNCTION, TASK_PAYLOAD_KEYS, read_parameters
+from .task_arguments import KWARGS, TASK_FUNCTION, TASK_PAYLOAD_KEYS, read_parameters
 
 #: The keys of the payload of a Celery task.
 _BODY: Final = "body"
@@ -48,7 +48,7 @@ def refuse_unnamed_tasks(name: str, rows: QuerySet[Any]) -> None:
             elif parameter.name == name and parameter.kind is not parameter.VAR_POSITIONAL:
                 raise _unnamed_task_error(job.name, name)
     in_message = Contains(KeyTextTransform(_BODY, "payload"), f"{json.dumps(name)}:")
-    has_keyword = Q(payload__kwargs__has_key=name) | Q(in_message)
+    has_keyword = Q(HasKey(KeyTransform(KWARGS, "payload"), name)) | Q(in_message)
     if takes_any and (job_name := _find_job_name(rows, has_keyword, job_name__in=takes_any)):
         raise _unnamed_task_error(job_name, name)
 
@@ -74,7 +74,7 @@ def refuse_older_versions(
     for job_name, job in jobs.items():
         if job.upcast is not None and name in job.call_signature.parameters:
             is_older |= Q(job_name=job_name, payload_version__lt=job.payload_version)
-    lacks_argument = ~Q(payload__has_any_keys=[name, ERASED])
+    lacks_argument = ~Q(HasAnyKeys(F("payload"), [name, ERASED]))
     if is_older and (older_name := _find_job_name(rows, is_older & lacks_argument)):
         raise OperationError(
             f"Some {older_name} jobs have an older payload version without the argument {name!r}, "

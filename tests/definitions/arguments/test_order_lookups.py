@@ -30,7 +30,7 @@ def kept(**lookups):
 
 
 @pytest.mark.parametrize("lookup", ["gt", "gte", "lt", "lte"])
-@pytest.mark.parametrize(("bound", "other"), [(1000, "5"), (0.5, "5"), ("2027-06-01", 5)])
+@pytest.mark.parametrize(("bound", "other"), [(1000, "005"), (0.5, "five"), ("2027-06-01", 5)])
 def test_another_type_is_neither_above_nor_below(enqueue, lookup, bound, other):
     enqueue(Decimal(5), DAY, True, [5], other)
     condition = {f"payload__value__{lookup}": bound}
@@ -59,6 +59,22 @@ def test_plain_values_compare_by_order(enqueue, values):
     assert found(payload__value__range=values[:2]) == [low, middle]
     (null,) = enqueue(None)
     assert kept(payload__value__gt=bound) == [low, middle, null]
+
+
+@pytest.mark.parametrize(("bound", "stored"), [(str, int), (int, str), ("{}.0".format, int)])
+def test_a_number_is_compared_with_the_text_of_one(enqueue, bound, stored):
+    low, middle, high = enqueue(*map(stored, (-3, 5, 10)))
+
+    assert found(payload__value__gte=bound(5)) == [middle, high]
+    assert found(payload__value__lt=bound(5)) == [low]
+    assert kept(payload__value__gt=bound(5)) == [low, middle]
+    assert found(payload__value__range=(bound(5), bound(10))) == [middle, high]
+
+
+def test_two_strings_compare_as_text(enqueue):
+    _, seven = enqueue("10", "7")
+
+    assert found(payload__value__gte="5") == [seven]
 
 
 def test_stored_forms_nested_keys_and_expressions_compare_by_order(enqueue):
