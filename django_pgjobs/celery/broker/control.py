@@ -19,6 +19,7 @@ from django.db.models.functions import Now
 from kombu.matcher import match
 from kombu.utils.functional import maybe_list
 
+from ...adapters.django_tests import is_test_run
 from ...definitions.arguments.encryption import stored_arguments
 from ...exceptions import OperationError, PgJobsError
 from ...models import ActiveJob, JobWorker
@@ -58,7 +59,7 @@ class Answer:
 
     Attributes:
         replies: One for each host with a responsive ``pgjobs_worker`` and no ``celery worker``.
-        is_for_celery: Whether Celery's own workers are running, and need the command too.
+        is_for_celery: Whether Celery's own workers, or beat, need the command too.
         waiting: The tasks that no worker holds, if the command asks and no reply has them.
     """
 
@@ -95,6 +96,8 @@ def carry_out(command: dict[str, Any]) -> Answer:
         revoking.is_celery_worker(worker.worker_id) for worker in workers
     )
     nodes = _list_nodes(command, workers) if wants_replies else []
+    if may_send_to_celery and _may_be_for_beat(command, nodes):
+        is_for_celery = True
     answer = Answer(replies=[], is_for_celery=is_for_celery)
     if method in _ACTIONS:
         reply = _ACTIONS[method](**arguments)
@@ -157,8 +160,22 @@ def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
     return [_Node(name, list(by_name[name].values()), is_first=name == names[0]) for name in names]
 
 
+def _may_be_for_beat(command: dict[str, Any], nodes: list[_Node]) -> bool:
+    """Return whether ``celery beat`` may answer a command. It has no row among the workers."""
+    # In a test run, the connection that waits for replies would block dropping the database.
+    if command["method"] != "ping" or is_test_run():
+        return False
+    destination = command.get("destination")
+    return not destination or not {node.name for node in nodes}.issuperset(destination)
+
+
+def _list_ids(task_ids: Any) -> list[str]:
+    """Read one id or any collection of them, as Celery's commands do."""
+    return [str(task_id) for task_id in maybe_list(task_ids) or ()]
+
+
 def _revoke(task_id: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
-    ids = [str(raw_id) for raw_id in (task_id if isinstance(task_id, list) else [task_id])]
+    ids = _list_ids(task_id)
     revoking.revoke(find_app(), ids, terminate=terminate)
     return {"ok": f"tasks {ids} flagged as revoked"}
 
@@ -167,7 +184,8 @@ def _revoke_stamped(headers: Any, terminate: bool = False, **ignored: Any) -> di
     if isinstance(headers, list):
         # From the command line.
         headers = dict(header.split("=", 1) for header in headers)
-    revoking.revoke_stamped(headers, terminate=terminate)
+    stamps = {name: list(maybe_list(values) or ()) for name, values in headers.items()}
+    revoking.revoke_stamped(stamps, terminate=terminate)
     suffix = "" if terminate else ", but not terminated"
     return {"ok": f"headers {headers} flagged as revoked{suffix}"}
 
@@ -242,7 +260,7 @@ def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
     """Describe the tasks with these ids that a node runs. The first node adds unclaimed ones."""
     worker_ids = {worker.worker_id for worker in node.workers}
     tasks = {}
-    for job in _list_jobs(lambda: revoking.find_jobs(maybe_list(ids))):
+    for job in _list_jobs(lambda: revoking.find_jobs(_list_ids(ids))):
         belongs_to_node = job.locked_by in worker_ids if job.locked_by else node.is_first
         if belongs_to_node:
             state = "active" if job.status == JobStatus.RUNNING else "reserved"

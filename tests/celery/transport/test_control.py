@@ -87,6 +87,23 @@ def test_commands_follow_the_task_serializer(app, monkeypatch):
     assert app.control.ping(["celery@a"]) == [{"celery@a": {"ok": "pong"}}]
 
 
+@pytest.mark.parametrize("collection", [set, tuple, list])
+def test_commands_take_any_collection(app, monkeypatch, collection):
+    monkeypatch.setattr(app.control.mailbox, "serializer", "pickle")
+    monkeypatch.setattr(app.control.mailbox, "accept", ["pickle"])
+    by_id, spared = tasks.add.delay(1, 2), tasks.add.delay(3, 4)
+    stamped = tasks.add.s(5, 6)
+    stamped.stamp(batch="march")
+    stamped.delay()
+
+    app.control.revoke(collection([by_id.id]))
+    app.control.revoke_by_stamped_headers({"batch": collection(["march"])})
+
+    assert ActiveJob.objects.get(job_name="shop.add").meta["celery"] == spared.id
+    found = app.control.inspect().query_task(spared.id, by_id.id)
+    assert list(found["celery@a"]) == [spared.id]
+
+
 def test_without_any_worker_a_command_has_no_replies(app):
     JobWorker.objects.all().delete()
 
@@ -95,5 +112,7 @@ def test_without_any_worker_a_command_has_no_replies(app):
 
 def test_without_a_celery_worker_nothing_is_broadcast(app):
     app.control.revoke("order-1", reply=True)
+    # In a test run, not even for beat.
+    app.control.ping()
 
     assert not CeleryBusMessage.objects.exists()
