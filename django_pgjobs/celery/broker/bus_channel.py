@@ -33,6 +33,7 @@ from ..internals import CLIENT
 from ..loading import find_app
 from . import bus, control
 from .options import TransportOptions
+from .topics import TopicExchange
 
 #: The replies to commands, by queue. kombu starts to consume them only after it has sent the
 #: command, and on another channel.
@@ -44,6 +45,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     # kombu's JSON carries bytes, so base64 would only make the rows larger.
     body_encoding = "utf-8"
+    exchange_types = virtual.Channel.exchange_types | {"topic": TopicExchange}
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         CLIENT.require()
