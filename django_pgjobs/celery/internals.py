@@ -26,6 +26,7 @@ from weakref import ref
 from billiard import einfo  # type: ignore[import-untyped]
 from celery import _state, group, signals, states, uuid
 from celery.app import trace
+from celery.exceptions import WorkerLostError
 from celery.fixups.django import DjangoFixup
 from celery.utils.functional import _regen, maybe_list
 from celery.worker import state as worker_state
@@ -42,6 +43,7 @@ CLIENT_NAMES: Final = {
     "celery:Celery": "_fixups _autodiscover_tasks",
     "celery:Task": "_get_exec_options on_replace __trace__",
     "kombu.transport.virtual:Channel": "_get _put _size _purge _delete _inplace_augment_message",
+    "kombu.transport.virtual.exchange:TopicExchange": "key_to_pattern",
 }
 WORKER_NAMES: Final = CLIENT_NAMES | {
     "billiard.pool:ApplyResult": "_write_to",
@@ -160,8 +162,8 @@ def get_worker_tracer(task: Any) -> Any:
     return task.__trace__
 
 
-def call_after_body(tracer: Any, callback: Callable[[], None]) -> None:
-    """Make a tracer call back as soon as its task's body has ended, or warn that it can't.
+def call_after_body(tracer: Any, callback: Callable[[bool], None]) -> None:
+    """Make a tracer say whether its task's body has returned or raised, or warn that it can't.
 
     Celery sends no signal before it continues a chain. Wrapping ``task.run`` instead would mislead
     the add-ons that inspect it, and miss a custom ``__call__``.
@@ -187,11 +189,14 @@ def _warn_of_tracer() -> None:
     )
 
 
-def _run_body(body: Any, callback: Callable[[], None], /, *args: Any, **kwargs: Any) -> Any:
+def _run_body(body: Any, callback: Callable[[bool], None], /, *args: Any, **kwargs: Any) -> Any:
+    has_returned = False
     try:
-        return body(*args, **kwargs)
+        result = body(*args, **kwargs)
+        has_returned = True
     finally:
-        callback()
+        callback(has_returned)
+    return result
 
 
 def run_tracer(tracer: Any, request: Any) -> tuple[tuple[int, Any, Any], BaseException | None]:
@@ -269,6 +274,16 @@ def announce_failure(request: Any, error: BaseException, info: Any) -> None:
         request.task, task_id=request.id, exception=error, args=request.args,
         kwargs=request.kwargs, traceback=error.__traceback__, einfo=info,
     )  # fmt: skip
+
+
+def announce_lost(request: Any, message: str) -> None:
+    """Tell a request that its process has died, as Celery's pool would."""
+    try:
+        # Raise it, because ExceptionInfo() reads the exception that is being handled.
+        raise WorkerLostError(message)
+    except WorkerLostError:
+        # Without return_ok, Celery logs an error, which would be a second event in Sentry.
+        request.on_failure(einfo.ExceptionInfo(), return_ok=True)
 
 
 def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
@@ -455,11 +470,11 @@ def has_custom_strategy(task: Any) -> bool:
     return bool(task.Strategy != "celery.worker.strategy:default")
 
 
-def requeues_if_child_dies(task: Any) -> bool:
-    """Return whether Celery's worker requeues a task whose child process has died."""
-    # With this option of Celery 5.7, it sends a retry instead.
-    retries = getattr(task, "retry_on_worker_lost", False)
-    return bool(task.acks_late and task.reject_on_worker_lost and not retries)
+def may_survive_crash(request: Any) -> bool:
+    """Return whether Celery 5.7 may retry a task whose child has died, or has its success."""
+    if getattr(request.task, "retry_on_worker_lost", False):
+        return True
+    return hasattr(request, "_success_was_stored") and bool(request._success_was_stored())
 
 
 def is_worker_stopping() -> bool:

@@ -31,6 +31,7 @@ from ..definitions.attempts.persistence import is_in_transaction, retry_write
 from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
+from .bookkeeping import note_body_ended
 from .broker.sending import OutgoingMessage
 from .connections import kept_connection
 from .messages import read_stamp_hashes
@@ -149,6 +150,17 @@ class TaskRun:
             if is_in_throws or isinstance(error, Reject):
                 vars(error)[IS_EXPECTED] = True
             raise_final_error(self.context, error)
+
+
+def end_body(has_returned: bool) -> None:
+    """Called in a worker when the task's own function has ended, before Celery stores a state."""
+    note_body_ended()
+    run = current_run.get()
+    # Send the message of retry(throw=False) now. Once the task's success is stored, a crash
+    # completes its job, and would lose a retry that is still held back.
+    if has_returned and run is not None and run.retry is not None:
+        run.retry.send()
+        run.retry = None
 
 
 def _note_stuck_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:

@@ -12,6 +12,9 @@ from weakref import WeakKeyDictionary
 from ..definitions.registry import Registry
 
 if TYPE_CHECKING:
+    from ..exceptions import ProcessDied
+    from ..store.finish import AttemptOutcome
+    from .attempts import Attempt
     from .options import WorkerOptions
 
 #: Sets the soft and the hard time limit of a child's running job, in seconds from now. At the
@@ -45,6 +48,9 @@ class WorkerExtension(Protocol):
 
     def child_stopping(self) -> None:
         """Called in a child's main thread after its last job, unless the child is killed."""
+
+    def child_died(self, attempt: Attempt, death: ProcessDied) -> AttemptOutcome | None:
+        """Called in the worker after a crash. Return an outcome to record instead, or None."""
 
 
 #: The extension for the workers of each registry that has one.

@@ -32,9 +32,8 @@ from kombu.utils.imports import symbol_by_name
 from ...definitions.attempts.context import JobContext, claimed_meta, encrypts_values, running_job
 from ...observers import observing
 from .. import internals
-from ..bookkeeping import note_body_ended
 from ..messages import find_task_id, read_call
-from ..runs import TaskRun, current_run, raise_final_error, revocation_outcome
+from ..runs import TaskRun, current_run, end_body, raise_final_error, revocation_outcome
 
 _celery_logger: Final = logging.getLogger("celery.worker.strategy")
 
@@ -63,12 +62,12 @@ class _ProcessState:
     def get_tracer(self, task: Any) -> Any:
         """Return the tracer of a task, which a worker builds only once."""
         if self.tracers is None:
-            # This is run_jobs(). In a worker, note_body_ended() keeps later sends, such as the
+            # This is run_jobs(). In a worker, end_body() keeps later sends, such as the
             # next task of a chain, out of the open transaction. Here they must join the test's.
             return internals.build_tracer(task, HOSTNAME)
         if task not in self.tracers:
             tracer = internals.build_tracer(task, HOSTNAME)
-            internals.call_after_body(tracer, note_body_ended)
+            internals.call_after_body(tracer, end_body)
             self.tracers[task] = tracer
         return self.tracers[task]
 

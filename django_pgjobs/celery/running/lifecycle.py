@@ -19,6 +19,9 @@ from celery.exceptions import SoftTimeLimitExceeded
 from ...definitions.attempts.context import running_job
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
+from ...exceptions import ProcessDied
+from ...store.finish import AttemptOutcome
+from ...worker.attempts import Attempt
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
 from ...worker.process_changes import register_undo
@@ -26,6 +29,7 @@ from ...worker.run.connections.cleanup import close_connections
 from .. import internals
 from ..connections import start_keeping_connections
 from ..moving.checks import list_worker_problems, log_problems
+from .crashed import recover_task
 from .definitions import choose_pool, register
 from .delivery import HOSTNAME, process
 from .logs import set_up_logging
@@ -144,6 +148,10 @@ class CeleryExtension:
     def child_stopping(self) -> None:
         """Send ``worker_process_shutdown``."""
         signals.worker_process_shutdown.send(HOSTNAME, pid=os.getpid(), exitcode=0)
+
+    def child_died(self, attempt: Attempt, death: ProcessDied) -> AttemptOutcome | None:
+        """Return the outcome of a task that Celery retries, or that had already succeeded."""
+        return recover_task(self._app, attempt, death)
 
     def _start(self) -> None:
         """Make this process act as a Celery worker, and send the signals of its initialization."""

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import TaskRevokedError, WorkerLostError
@@ -129,15 +128,10 @@ def _report_death(delivery: Delivery, job: CompletedJob) -> None:
         # Celery's parameters are soft and timeout.
         request.on_timeout(False, limit or request.app.conf.task_time_limit)
         return
-    try:
-        # Raise it, because ExceptionInfo() reads the exception that is being handled.
-        raise WorkerLostError(job.error_message)
-    except WorkerLostError as error:
-        # Without return_ok, Celery logs an error, which would be a second event in Sentry.
-        request.on_failure(ExceptionInfo(), return_ok=True)
-        if delivery.is_requeued:
-            # Celery counts on another delivery, but the job has used up its attempts.
-            internals.mark_as_failure(request, error)
+    internals.announce_lost(request, job.error_message or "")
+    if delivery.is_requeued:
+        # Celery counts on another delivery, but the job has used up its attempts.
+        internals.mark_as_failure(request, WorkerLostError(job.error_message))
 
 
 def _end_chain_of_revoked(

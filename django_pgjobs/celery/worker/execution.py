@@ -34,10 +34,9 @@ from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
 from ...worker.run.outcomes.failures import classify, requeued
 from .. import internals
-from ..bookkeeping import note_body_ended
 from ..connections import start_keeping_connections
 from ..running.definitions import build_definition
-from ..runs import TaskRun, patch_tasks
+from ..runs import TaskRun, end_body, patch_tasks
 from .sessions import reuse_sessions
 
 #: The delay of a task that is requeued because an ``on_process_start`` hook hasn't succeeded.
@@ -108,7 +107,7 @@ class Assignment(NamedTuple):
                 return RunReport(tracer_result=None, outcome=None)
             # From the moment that the task's own function ends, a send must not join a transaction
             # that it has left open. See bookkeeping.py.
-            internals.call_after_body(internals.get_worker_tracer(run.task), note_body_ended)
+            internals.call_after_body(internals.get_worker_tracer(run.task), end_body)
             # From here on, no error may requeue the task as one that hasn't started.
             attempt.advance(Phase.RUNNING)
             with run.as_current(), run.protecting_retry():

@@ -29,7 +29,7 @@ from typing import Any
 
 from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 
-from ...definitions.attempts.context import mark_final_error
+from ...definitions.attempts.context import is_final_error, mark_final_error
 from ...definitions.attempts.shutdowns import SIGNAL_SPREAD
 from ...definitions.definition import JobDefinition
 from ...exceptions import JobTimeout, ProcessDied
@@ -38,7 +38,8 @@ from ...worker.attempts import Attempt
 from ...worker.run.outcomes.failures import classify, process_died, requeued
 from ...worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from .. import internals
-from ..runs import revocation_outcome
+from ..crashes import report_crash
+from ..runs import TaskRun, revocation_outcome
 from .execution import RunReport
 
 
@@ -138,29 +139,38 @@ class Handover:
         if self.is_killed or internals.is_cancelled(self.request):
             self._end_interrupted(death)
             return
+        if isinstance(error, WorkerLostError) or not isinstance(error, Exception):
+            self._end_after_crash(death, partial(callback, info))
+            return
         # Celery's callback stores the error as the task's state, unless it raises.
         is_stored = False
         try:
             callback(info)
             is_stored = True
         finally:
-            self._end_after_error(error, death, is_stored=is_stored)
+            self._end_after_error(error, is_stored=is_stored)
 
-    def _end_after_error(
-        self, error: BaseException, death: ProcessDied, *, is_stored: bool
-    ) -> None:
-        """Choose the outcome for an error of the pool. ``death`` is that error as our own type."""
+    def _end_after_crash(self, death: ProcessDied, report: Callable[[], None]) -> None:
+        """End the job of a child that has died or exited, as Celery decides in ``report``."""
+        context = self.attempt.context
+        run = TaskRun(self.task, context, self.envelope)
+        outcome = None
+        try:
+            outcome = report_crash(self.attempt, run, self.request, death, report)
+        finally:
+            if outcome is None:
+                self.fail(death, is_final=is_final_error(context, death))
+            else:
+                self.end(outcome)
+
+    def _end_after_error(self, error: Exception, *, is_stored: bool) -> None:
+        """Choose the outcome for any other error of the pool."""
         if isinstance(error, TimeLimitExceeded):
             self._end_timed_out(is_stored=is_stored)
         elif isinstance(error, Terminated):
             # A cold shutdown has terminated the task. If revoke(terminate=True) has instead, the
             # job has ended by now, and this outcome is ignored.
             self.end(requeued(self.attempt))
-        elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
-            # The child has died or exited. That isn't final if the task has acks_late and
-            # reject_on_worker_lost, with which Celery would deliver it again.
-            is_final = is_stored and not internals.requeues_if_child_dies(self.task)
-            self.fail(death, is_final=is_final)
         else:
             self.fail(error, is_final=is_stored)
 

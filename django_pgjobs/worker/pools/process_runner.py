@@ -34,8 +34,9 @@ from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
 from ...states import FAILURES
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob, UnsuccessfulEnding
+from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ..attempts import Attempt, Phase
+from ..extensions import installed
 from ..run.outcomes.end_attempt import decide
 from ..run.outcomes.failures import ending_with_stack, killed_after_cancel, process_died, requeued
 from ..run.outcomes.reporting import log_in_thread
@@ -296,8 +297,8 @@ class ProcessRunner:
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
-            ending, error = self._explain_exit(end, attempt, is_first=is_first)
-            decide(attempt, ending, error)
+            outcome, error = self._explain_exit(end, attempt, is_first=is_first)
+            decide(attempt, outcome, error)
             return
         finally:
             while self._alarms:
@@ -368,8 +369,8 @@ class ProcessRunner:
 
     def _explain_exit(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
-    ) -> tuple[UnsuccessfulEnding, Exception]:
-        """Return the ending and the error of an attempt whose process has ended.
+    ) -> tuple[AttemptOutcome, Exception | None]:
+        """Return the outcome and the error of an attempt whose process has ended.
 
         ``is_first`` says whether the attempt was the first that the process ran.
         """
@@ -388,6 +389,9 @@ class ProcessRunner:
             return ending_with_stack(attempt, timeout, self._stack_at_hard_limit), timeout
         death = ProcessDied(str(end), exit_code=end.exit_code)
         if end.killed is None:
+            extension = None if attempt.is_lost else installed.get(self._registry)
+            if extension and (outcome := extension.child_died(attempt, death)):
+                return outcome, None
             return process_died(attempt, death, end.crash_stack, is_first=is_first), death
         return killed_after_cancel(attempt, death), death
 

@@ -87,7 +87,7 @@ def test_the_consumer_is_imported_only_when_a_sender_becomes_a_worker():
 def test_the_installed_tracer_reports_the_end_of_a_body_once(db):
     tracer, calls = internals.build_tracer(app.tasks["shop.add"], "here"), []
     for _ in range(2):
-        internals.call_after_body(tracer, lambda: calls.append(app.AsyncResult("a").ready()))
+        internals.call_after_body(tracer, lambda _: calls.append(app.AsyncResult("a").ready()))
 
     assert tracer("a", (1, 2), {}, {"id": "a"}).retval == 3
     assert calls == [False]

@@ -1,0 +1,35 @@
+"""Tasks that kill their child process, for test_crashes.py."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+from .tasks import note, task
+
+
+def die():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def die_unless_repeated(self, *args):
+    if not (self.request.delivery_info["redelivered"] or self.request.retries):
+        die()
+
+
+@task(bind=True, retry_on_worker_lost=True, max_retries=1, default_retry_delay=0)
+def export(self, name, crashes):
+    note(name)
+    if self.request.retries < crashes:
+        die()
+    return self.request.retries
+
+
+@task(bind=True, on_success=die_unless_repeated)
+def charge(self, name, *, is_cut_short=False, retries=False):
+    note(name)
+    if is_cut_short:
+        die_unless_repeated(self)
+    if retries and not self.request.retries:
+        self.retry(countdown=0, throw=False)
+    return 1
