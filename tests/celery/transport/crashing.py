@@ -33,3 +33,10 @@ def charge(self, name, *, is_cut_short=False, retries=False):
     if retries and not self.request.retries:
         self.retry(countdown=0, throw=False)
     return 1
+
+
+@task(retry_on_worker_lost=True, max_retries=0, acks_late=True)
+def stop_all():
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    os.kill(os.getppid(), signal.SIGTERM)
+    os.kill(os.getpid(), signal.SIGTERM)

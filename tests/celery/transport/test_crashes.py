@@ -77,3 +77,13 @@ def test_unfinished_work_still_runs_after_a_crash(app, run_all):
     assert (runs["unfinished"], runs["retrying"], runs["member"]) == (2, 2, 2)
     assert error_of(total) == 1
     assert not CompletedJob.objects.exclude(status="completed").exists()
+
+
+@pytest.mark.exhaustive
+def test_a_shutdown_does_not_requeue_a_task_that_celery_has_failed(processes, events):
+    configure(processes, imports=[f"{__package__}.crashing"], worker_concurrency=1)
+    result = call("stop_all").delay()
+
+    processes.worker("--queues=celery").wait()
+
+    assert (result.state, jobs_of(result)) == ("FAILURE", [("dead", 0)])

@@ -479,7 +479,9 @@ def process_died(
     """
     wait_for_stop_signal(attempt.context, error)
     ending = replace(ending_with_stack(attempt, error, stack), outcome=Outcome.LOST)
-    if is_caused_by_shutdown(attempt.context, error):
+    if is_caused_by_shutdown(attempt.context, error) and not is_final_error(
+        attempt.context, error
+    ):
         return uncounted_after_shutdown(attempt, ending)
     if not (attempt.is_suspect and is_first):
         return ending
