@@ -89,6 +89,26 @@ def test_a_probe_of_a_breaker_is_paused_too(connection):
     assert not ActiveJob.objects.get().is_probe
 
 
+def test_paused_jobs_leave_the_probes_of_a_breaker_to_the_others(declare):
+    @declare(breaker="ocr")
+    def scan(): ...
+
+    @declare(breaker="ocr")
+    def translate(): ...
+
+    operations.open_breaker("ocr")
+    scans = [scan.enqueue() for _ in range(10)]
+    translation = translate.enqueue()
+    run_jobs()
+    operations.pause_job(scan)
+
+    operations.probe_breaker("ocr")
+    run_jobs()
+
+    assert translation.status == "completed"
+    assert {job.status for job in scans} == {"blocked"}
+
+
 def test_a_pause_ends_by_itself_and_the_others_go_on():
     operations.pause_job(noop, until=timezone.now() + timedelta(hours=1))
     operations.pause_job(echo)

@@ -16,6 +16,7 @@
 @job.held_by = @BREAKER_GATE || %(breaker)s::text
 AND NOT @has_expired(@job, clock_timestamp())
 AND NOT @is_job_paused(@job)
+AND @job.job_name <> ALL (ARRAY(SELECT unnest(pause.job_names) FROM pgjobs_job_pauses AS pause))
 
 -- next_probes(): the clauses that read the jobs that could probe `breaker`, in the order of release_probes.
 FROM jobs_active
