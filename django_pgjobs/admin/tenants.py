@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin, messages
@@ -19,6 +19,11 @@ from .common.base import ConfigAdmin, reason_field
 from .common.fields import IntegerField, count_field
 from .common.lists import ListPage
 from .lazy import views
+
+_HAS_SETTINGS: Final = gettext_lazy(
+    "This tenant has settings, perhaps since you opened the form. Nothing was saved. Change them "
+    "from its page."
+)
 
 
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -51,6 +56,7 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
     class Meta:
         model = TenantConfig
         fields: ClassVar[Any] = "__all__"
+        error_messages: ClassVar[Any] = {"tenant_id": {"unique": _HAS_SETTINGS}}
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -124,14 +130,12 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
             self.message_user(request, views.tenant_caps.describe_cap(title, 0), messages.WARNING)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_change_permission(request, obj) and not views.tenancy.is_being_moved(
-            obj
-        )
+        is_permitted = super().has_change_permission(request, obj)
+        return is_permitted and not views.tenancy.is_being_moved(obj)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_delete_permission(request, obj) and not views.tenancy.is_being_moved(
-            obj
-        )
+        is_permitted = super().has_delete_permission(request, obj)
+        return is_permitted and not views.tenancy.is_being_moved(obj)
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None

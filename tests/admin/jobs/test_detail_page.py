@@ -278,7 +278,8 @@ def fill(text):
         for kind in ("change", "history"):
             yield url(model, kind, admin.utils.quote(key))
     yield url("cronschedule", "delete", schedule.pk)
-    yield from (f"{url('queueconfig', page)}?queue={{text}}" for page in ("pause", "resume"))
+    # The pause's form asks again for an invalid name, so make the harmless one invalid too.
+    yield from (f"{url('queueconfig', page)}?queue={{text}}!" for page in ("pause", "resume"))
     yield url("completedjob", "redrive")
     yield url("activejob", "cancel")
     yield f"{url('jobattempt')}?q={{text}}"
