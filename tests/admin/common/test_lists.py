@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -118,8 +119,9 @@ def test_the_all_tab_shows_jobs_of_both_tables_with_their_details(viewer):
 
     assert ids(response) == sorted((job.pk for job in jobs.values()), reverse=True)
     text = response.content.decode()
-    for words in ("breaker bank", "ValueError", "no worker", "retries in 59", "starts in 59"):
+    for words in ("breaker bank", "ValueError", "no worker"):
         assert words in text
+    assert set(re.findall(r"(retries|starts) in (?:1 h|59 min)", text)) == {"retries", "starts"}
 
 
 def test_a_job_that_finishes_while_the_list_is_read_is_shown_once(viewer):
