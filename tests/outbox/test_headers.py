@@ -67,12 +67,15 @@ def test_a_target_sends_its_content_type_and_headers(configure, receiver):
     assert receiver.requests[0][0]["X-Version"] == "2"
 
 
-@pytest.mark.parametrize("for_customers", [None, True])
+@pytest.mark.parametrize(
+    ("for_customers", "shares_host"), [(None, False), (None, True), (True, False)]
+)
 def test_a_credential_is_not_sent_to_a_customer_and_its_event_waits(
-    configure, receiver, for_customers, caplog
+    configure, receiver, for_customers, shares_host, caplog
 ):
     headers = {"Authorization": "hunter2"}
-    configure(HEADERS=headers, FOR_CUSTOMERS=for_customers, ADDRESS="https://own.invalid/")
+    address = receiver.url(202) if shares_host else "https://own.invalid/"
+    configure(HEADERS=headers, FOR_CUSTOMERS=for_customers, ADDRESS=address)
     (event,) = send(receiver.url(200))
 
     wait("1s", "1h", "1h")
@@ -89,10 +92,8 @@ def test_a_credential_is_not_sent_to_a_customer_and_its_event_waits(
     assert sent(receiver, "authorization") == [["hunter2"]]
 
 
-@pytest.mark.parametrize(("for_customers", "status"), [(None, 200), (None, 202), (True, 200)])
-def test_a_credential_is_sent_to_the_targets_own_address(
-    configure, receiver, for_customers, status
-):
+@pytest.mark.parametrize(("for_customers", "status"), [(None, 200), (False, 202), (True, 200)])
+def test_a_credential_is_sent_to_the_sites_own_urls(configure, receiver, for_customers, status):
     configure(
         HEADERS={"X-Api-Key": "hunter2"}, FOR_CUSTOMERS=for_customers, ADDRESS=receiver.url(200)
     )
