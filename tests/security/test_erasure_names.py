@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from urllib.parse import quote, quote_plus
 
 import pytest
 from django.utils.html import escape
@@ -52,6 +53,8 @@ def test_a_text_matches_with_any_marks_in_output(declare):
         ("Ann Lee", "Mary-Ann\xa0Lee", True),
         ("Ann Lee", "Mary Ann\nLee Smith", True),
         ("Mary-Ann Lee", "Mary Ann Lee", True),
+        ("Li Na", "Carolina", False),
+        ("Bob Stone", "Ask Bob. Stone is dear.", False),
         ("Bob Stone", "Bob, Stone Street", False),
         ("Bob Stone", "Stone Bob", False),
         ("10-42", "10 42", False),
@@ -63,6 +66,21 @@ def test_a_name_that_may_be_someone_elses_stays(given, stored, is_doubtful):
     done = erase(Person(text=given))
 
     assert (done.jobs, done.uncertain) == (0, [f"job {job.id}"] * is_doubtful)
+
+
+@pytest.mark.parametrize("first", ["Ann", "Zoë"])
+def test_a_name_in_a_url_or_a_file_name_is_listed(first):
+    name = f"{first} O'Neil"
+    stored = [f"q={quote_plus(name)}", quote(f"/{name}.pdf", safe=""), f"cv_{first}_O'Neil.pdf"]
+    stored += [quote(f"{first} O\u2019Neil"), f"{first} ONeil", f"{first}.ONeil", f"{first}ONeil"]
+    jobs = [echo.enqueue(text) for text in stored]
+    echo.enqueue(f"{first}_ONeill.pdf")
+    record(None, "pause queue", "email", reason=stored[0])
+
+    done = erase(Person(text=name))
+
+    assert (done.jobs, done.uncertain) == (0, [f"job {job.id}" for job in jobs])
+    assert len(done.uncertain_records) == 1
 
 
 def test_an_argument_matches_with_any_marks(declare):

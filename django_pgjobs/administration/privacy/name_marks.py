@@ -44,8 +44,15 @@ _PATTERNS: Final = {
     " ": _mark_pattern(" ") + "+",
 }
 
-#: Any marks, tabs and line breaks.
-_ANY_GAP: Final = rf"(?:{'|'.join(map(_mark_pattern, _VARIANTS))}|[\t\r\n]|\\{{1,4}}[trn])+"
+#: Any mark, tab or line break.
+_ANY_MARK: Final = rf"(?:{'|'.join(map(_mark_pattern, _VARIANTS))}|[\t\r\n]|\\{{1,4}}[trn])"
+
+#: What a URL or a file name has in place of a mark, which may be nothing.
+_URL_GAP: Final = rf"(?:\.|(?:{_ANY_MARK}|[+_]|%(?:25)?2[07bd]|%c2%(?:a0|b4)|%e2%80%9[0-489])*)"
+
+#: The edges of a word. An escape sequence before it may end in a letter.
+_WORD_START: Final = r"(?:(?<![^\W\d_])|(?<=%\d.)|(?<=\\.))"
+_WORD_END: Final = r"(?![^\W\d_])"
 
 
 def with_plain_marks(text: str) -> str:
@@ -68,10 +75,13 @@ def same_marks_pattern(plain: str, word_pattern: Callable[[str], str]) -> str:
 
 
 def any_marks_pattern(plain: str) -> str:
-    """Return a pattern that also finds "Mary Ann" for "Mary-Ann", and a name on two lines.
+    """Return a pattern that also finds "Mary Ann", "Mary_Ann" and "MaryAnn" for "Mary-Ann".
 
     Numbers and addresses keep their kinds of marks, because others would mean something else.
     """
-    if re.search("[0-9@]", re.sub(r"\\u[0-9a-f]{4}", "", plain, flags=re.I)):
+    if re.search("[0-9@]", re.sub(r"\\u[0-9a-f]{4}|%[89a-f][0-9a-f]", "", plain, flags=re.I)):
         return same_marks_pattern(plain, re.escape)
-    return _ANY_GAP.join(map(re.escape, split_words(plain)))
+    words = [re.escape(word) for word in split_words(plain)]
+    with_marks = f"{_ANY_MARK}+".join(words)
+    # Without the edges, "Carolina" would have "Li Na".
+    return f"{with_marks}|{_WORD_START}{_URL_GAP.join(words)}{_WORD_END}"

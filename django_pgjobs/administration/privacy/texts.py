@@ -6,7 +6,7 @@ apostrophes, hyphens and spaces were typed. There are three outcomes:
 
 - A *match* is erased: "Ann Lee" in "Dear Ann Lee,".
 - A text inside a longer one is *doubtful*, and is reported but left alone: "Ann Lee" in
-  "Ann Lee-Smith". So is a name with other kinds of marks between its words, such as "Ann-Lee".
+  "Ann Lee-Smith". So is a name whose words are joined otherwise, as in "Ann-Lee" or "Ann+Lee".
 - It isn't even reported if the longer text is plainly something else: 1234 in 51234, or
   "ann@example.com" if a whole value is "mary.ann@example.com".
 
@@ -284,10 +284,13 @@ def _parse_if_json(text: str) -> Any:
 
 
 def _spell(text: str) -> set[str]:
-    """Return a text as it appears in a text column, in JSON and, for an address, in a URL."""
+    """Return a text as it appears in a text column, in JSON and in a URL."""
     spellings = spell_uuids(text)
     if EMAIL_ADDRESS.fullmatch(text):
         spellings.add(quote(text))
+    elif not text.isascii():
+        # The marks are left to the patterns.
+        spellings.add(quote(text, safe="' "))
     # A Celery message is JSON in a string. It escapes quotes, and letters such as "ë". Their
     # escapes differ between upper and lower case, so ignoring case wouldn't find both.
     cases = {case for form in spellings for case in (form, form.lower(), form.upper())}
