@@ -12,16 +12,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from math import inf
 from time import monotonic
 from typing import Any, Final
 
 import psycopg
 
-from ..definitions.arguments.encryption import decrypt_for_keys, read_arguments
-from ..definitions.arguments.payloads import encode_value
-from ..definitions.definition import JobDefinition
+from ..definitions.gates.key_arguments import gate_arguments
 from ..definitions.registry import Registry
 from ..producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ..schema.gate_names import LIMIT, SCHEDULE
@@ -135,27 +132,6 @@ class Unblocker:
 def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
     """Return the gates that may open when these jobs end, each with the tenant it served last."""
     return {gate: job.tenant_id for job in jobs for gate in job.gates}
-
-
-def gate_arguments(definition: JobDefinition, job: ClaimedJob | FirstInLine) -> dict[str, Any]:
-    """Return the encoded arguments from which a job's limits and breaker compute their keys.
-
-    An older payload is upcast first, because the keys refer to the current parameter names.
-    """
-    payload = decrypt_for_keys(
-        job.payload, definition.key_arguments, job_name=job.job_name, tenant_id=job.tenant_id
-    )
-    arguments = definition.encoded_arguments(payload)
-    if arguments and definition.upcast and job.payload_version < definition.payload_version:
-        # If the upcast fails, the attempt runs into the same error and reports it.
-        with suppress(Exception):
-            stored = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
-            current = definition.upcasted(stored, job.payload_version)
-            # Encode only the key arguments, because an upcast may return any object for the rest.
-            names = current.keys() & definition.key_arguments
-            key_arguments = {name: current[name] for name in names}
-            return definition.encoded_arguments(encode_value(key_arguments, "arguments"))
-    return arguments
 
 
 class StrayFinder:

@@ -42,6 +42,7 @@ from ..all_shards import on_all_shards
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
+from ..privacy.gate_keys import GateKeys
 from ..privacy.task_search import TaskSearch
 from ..privacy.texts import Subject
 from ..privacy.unreached import list_unsearched_places
@@ -130,7 +131,8 @@ class Erasure:
             text inside a longer one, has the value in an object's ``id`` or ``pk``, in a
             cursor or under an unknown name, or descends from a tagged job through a unique one.
         uncertain_records: the same for rows outside of jobs and schedules. Each is named by its
-            table, and its id if it has one, as in "admin_audit_log 7".
+            table, and its id if it has one, as in "admin_audit_log 7". A key that an operator has
+            configured is named by its limit or breaker, as in "a key of 'mailer'".
         kept_files: argument files of erased jobs that another installation may have written, as
             in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
@@ -193,6 +195,9 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     # Cancel before the slow search of the history, so that no matching job starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
     matching_ids, schedule_ids = search.find_all()
+    # The keys go first: if this process is killed, nothing in an erased job would lead to them.
+    keys = GateKeys(search, matching_ids)
+    erasure.entries = keys.erase()
     ids = cancel_and_erase(actor, matching_ids, search.tasks, reason, erasure)
     # Other jobs lose only their tenant's key, if that is one of the texts.
     search.tenant_keys.erase_from_jobs()
@@ -208,6 +213,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     erasure.undecoded = sorted(search.undecoded)
     erasure.uncertain = search.find_doubtful([*ids, *erasure.running])
     erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
+    erasure.uncertain_records += keys.doubtful
     erasure.unreached = list_unsearched_places()
     return erasure
 
@@ -237,7 +243,7 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
     tenants = search.tenants
     # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
     patterns = [*search.texts.patterns.values()] if tenants is None else []
-    erasure.entries = sum(erase_text(connection, pattern) for pattern in patterns)
+    erasure.entries += sum(erase_text(connection, pattern) for pattern in patterns)
     if patterns:
         if may_override_keys(connection):
             for pattern in patterns:
@@ -250,7 +256,7 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
     for start in range(0, len(task_ids), BATCH):
         search.tasks.erase_results(task_ids[start : start + BATCH])
     erasure.jobs += len(task_ids)
-    if erasure.schedules or patterns or task_ids:
+    if erasure.schedules or erasure.entries or patterns or task_ids:
         details = {"schedules": erasure.schedules, "entries": erasure.entries}
         record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
 
@@ -271,7 +277,7 @@ def preview(*persons: Person) -> Erasure:
         jobs=total,
         tenant_keys=search.tenant_keys.count_jobs(without=ids),
         uncertain=search.find_doubtful(ids),
-        uncertain_records=search.find_doubtful_records(ids),
+        uncertain_records=search.find_doubtful_records(ids) + GateKeys(search, jobs).doubtful,
     )
 
 

@@ -47,18 +47,18 @@ class ArgumentSearch:
     """
 
     def __init__(self, wanted: Sequence[tuple[str, Spellings]]) -> None:
-        self._wanted = wanted
+        self.wanted = wanted
         self._fields = FieldSearch(wanted, Spellings.matches)
         self.doubtful: set[Subject] = set()
         # Cached, because each lookup of a missing task would try to import it again.
         self._load_definition = cache(registry.load)
 
     def __bool__(self) -> bool:
-        return bool(self._wanted)
+        return bool(self.wanted)
 
     def list_exact_conditions(self) -> list[Q]:
         """Return conditions that each select the rows with an argument, spelled as given."""
-        of_jobs = [{name: stored} for name, value in self._wanted for stored in value.stored]
+        of_jobs = [{name: stored} for name, value in self.wanted for stored in value.stored]
         of_tasks: list[Any] = [{KWARGS: arguments} for arguments in of_jobs]
         # These are already encoded. Value() keeps the payload's lookup from encoding them again.
         return [
@@ -87,7 +87,7 @@ class ArgumentSearch:
             (rows, KeyTransform(KWARGS, "payload")),
             (rows.filter(job_name__in=EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
         )
-        for name, spellings in self._wanted:
+        for name, spellings in self.wanted:
             for candidates, arguments in sources:
                 values = candidates.annotate(_value=KeyTransform(name, arguments))
                 present = values.filter(_value__isnull=False).values_list("pk", "_value")
@@ -105,7 +105,7 @@ class ArgumentSearch:
 
     def _upcast(self, payload: Any, row: Any, subject: Subject) -> dict[str, Any]:
         """Return the arguments of an earlier version under their current names."""
-        if not (self._wanted and isinstance(payload, dict)):
+        if not (self.wanted and isinstance(payload, dict)):
             return {}
         # The hook of an older job has that job's arguments.
         meta = getattr(row, "meta", None) or {}
@@ -124,13 +124,13 @@ class ArgumentSearch:
         return {}
 
     def _doubt_unnamed(self, values: Sequence[Any], subject: Subject) -> None:
-        if any(spellings.matches(value) for _, spellings in self._wanted for value in values):
+        if any(spellings.matches(value) for _, spellings in self.wanted for value in values):
             self.doubtful.add(subject)
 
     def _name_positional(self, payload: Any, job_name: str, subject: Subject) -> dict[str, Any]:
         """Return a Django task's arguments by name, if some were passed by position."""
         args = positional_values(payload) if isinstance(payload, dict) else None
-        if not (args and self._wanted):
+        if not (args and self.wanted):
             return {}
         if definition := self._load_definition(job_name):
             return definition.by_name(payload)
@@ -141,7 +141,7 @@ class ArgumentSearch:
     def is_in(self, argument_dicts: list[dict[str, Any]], subject: Subject) -> bool:
         """Return whether one of a subject's arguments matches, or a field in one."""
         for arguments in argument_dicts:
-            for name, spellings in self._wanted:
+            for name, spellings in self.wanted:
                 if name in arguments and spellings.matches(arguments[name]):
                     return True
         values = [value for arguments in argument_dicts for value in arguments.values()]
@@ -158,7 +158,7 @@ class ArgumentSearch:
 
     def is_in_data(self, data: Any, subject: Subject, *, is_sure: bool = True) -> bool:
         """Return whether a field in plain data matches. Unless ``is_sure``, it is doubtful."""
-        verdict = self._fields.judge_dicts(data) if self._wanted else Verdict.UNRELATED
+        verdict = self._fields.judge_dicts(data) if self.wanted else Verdict.UNRELATED
         return self.identifies_person(
             verdict if is_sure else min(verdict, Verdict.DOUBTFUL), subject
         )

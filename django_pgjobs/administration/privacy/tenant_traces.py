@@ -23,7 +23,7 @@ from ...store.gates.overrides import may_override_keys
 from .task_search import PAGE_SIZE
 
 #: The tables with the keys of limits and circuit breakers, which have a column such as ``gate``.
-_KEY_TABLES: Final = ("limit_uses", "breakers", "outcome_counts", "pgjobs_gate_changes")
+KEY_TABLES: Final = ("limit_uses", "breakers", "outcome_counts", "pgjobs_gate_changes")
 
 #: The audit log's actions whose subject is a schedule's name, or a limit's key.
 _ACTIONS_WITH_DATA: Final = r" (schedule|limit)$"
@@ -78,7 +78,7 @@ def erase_keys(tenant_id: int) -> None:
     JobPlace.objects.filter(has_ended, gate__startswith=groups).delete()
     GateChange.objects.filter(gate__startswith=groups).delete()
     overrides = ["pgjobs_limit_overrides"] if may_override_keys(get_connection()) else []
-    for location in map(location_for_table, chain(_KEY_TABLES, overrides)):
+    for location in map(location_for_table, chain(KEY_TABLES, overrides)):
         column = location.columns[0]
         rows = location.model.objects.order_by()
         names = rows.values_list(column, flat=True).distinct()

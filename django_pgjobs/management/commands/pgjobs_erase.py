@@ -278,8 +278,9 @@ def _describe_doubts(names: list[str]) -> str:
     return (
         f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
         "have the text inside a longer one or split differently, have the value in an object's "
-        "id or among other people's, have it under an unknown name or in a cursor, or "
-        "descend from a tagged job through a unique job. Look at the jobs in the admin, and "
+        "id or among other people's, have it under an unknown name or in a cursor, "
+        "descend from a tagged job through a unique job, or are keys that an operator has "
+        "configured and only this person's jobs had. Look at them in the admin, and "
         "erase this person's with another --argument or a longer --text, or delete them with "
         "pgjobs_purge. If the rest are other people's, you are done."
     )

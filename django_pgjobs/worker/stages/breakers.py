@@ -6,9 +6,9 @@ on the job's arguments, so only the worker can check it, not the claim statement
 
 from __future__ import annotations
 
+from ...definitions.gates.key_arguments import gate_arguments
 from ...schema.gate_names import BREAKER
 from ...store.breakers import check_breakers
-from ..unblocker import gate_arguments
 from .claim import PendingClaim
 from .finishing import FinishContext, PendingEnding, RecordedAttempt
 

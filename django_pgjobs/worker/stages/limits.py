@@ -16,6 +16,7 @@ from typing import Final
 from psycopg import errors
 
 from ...definitions.definition import JobDefinition
+from ...definitions.gates.key_arguments import gate_arguments
 from ...schema.gate_names import GROUP, SUPERSEDED, schedule_gate
 from ...schema.job_meta import EXCLUSIVE, read_meta_entry
 from ...store.claim import ClaimedJob
@@ -32,7 +33,6 @@ from ...store.gates.admission import (
     skip_tenants,
 )
 from ...store.job_rows import RateLimitPayment
-from ..unblocker import gate_arguments
 from .claim import PendingClaim
 from .finishing import Connection, FinishContext, PendingEnding
 
