@@ -26,7 +26,7 @@ RETURNING jobs_active.id
 -- fence_tokens  bigint[]  one per id
 -- results       jsonb[]   the handlers' results; a null or missing element means none
 -- logs          text[]    the captured logs; a null or missing element means none
--- cleaned       jsonb[]   the arguments that had secrets, without them; a null or missing element means none
+-- cleaned       jsonb[]   the arguments and meta that had secrets, without them; a null or missing element means none
 -- successors    bigint[]  the jobs that have taken over their dependents; a null or missing element means none
 -- is_settled    boolean   the caller has locked the jobs, and dealt with their dependents
 -- worker_id     text
@@ -135,7 +135,7 @@ FOR UPDATE
 -- tenant_id        bigint
 -- priority         smallint
 -- payload          jsonb
--- cleaned          jsonb     the arguments that had secrets, without them; null for none
+-- cleaned          jsonb     the arguments and meta that had secrets, without them; null for none
 -- payload_version  smallint
 -- max_attempts     int
 -- idempotency_key  text      identifies the message that the job came from
@@ -153,9 +153,10 @@ INSERT INTO jobs_completed (
     status, attempt, claims, fence_token, generation, completed_at, result, log
 )
 SELECT %(id)s::bigint, %(job_name)s::text, %(queue)s::text, %(tenant_id)s::bigint,
-    %(priority)s::smallint, %(payload)s::jsonb || coalesce(%(cleaned)s::jsonb, '{}'),
+    %(priority)s::smallint, %(payload)s::jsonb || coalesce(%(cleaned)s::jsonb -> 'payload', '{}'),
     %(payload_version)s::smallint, %(max_attempts)s::integer,
-    %(idempotency_key)s::text, %(meta)s::jsonb, %(worker_id)s::text, began_at, began_at, began_at, began_at,
+    %(idempotency_key)s::text, %(meta)s::jsonb || coalesce(%(cleaned)s::jsonb -> 'meta', '{}'),
+    %(worker_id)s::text, began_at, began_at, began_at, began_at,
     'completed', 1, 1, nextval('jobs_fence') << 16, 0, clock_timestamp(), %(result)s::jsonb, %(log)s::text
 FROM (SELECT %(began_at)s::timestamptz AS began_at) AS given
 

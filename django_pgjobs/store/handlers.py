@@ -200,21 +200,21 @@ def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -
 
 
 def find_committed_jobs(connection: Executor, *, limit: int) -> list[tuple[Any, ...]]:
-    """Return the id, fencing token, worker id, name and payload of each job with a receipt."""
+    """Return the id, fencing token, worker id, name, payload and meta of jobs with a receipt."""
     return run(connection, "handlers/find_committed_jobs", {"limit": limit})
 
 
 def complete_committed_jobs(
-    connection: Executor, *, limit: int, clean: Callable[[str, str], str | None]
+    connection: Executor, *, limit: int, clean: Callable[[str, str, str | None], str | None]
 ) -> None:
     """Complete the jobs that have a receipt, in case their workers can't.
 
-    ``clean`` returns ``Success.cleaned_arguments`` for a job's name and payload.
+    ``clean`` returns ``Success.cleaned_arguments`` for a job's name, payload and meta.
     """
     committed = find_committed_jobs(connection, limit=limit)
-    for job_id, fence_token, worker_id, job_name, payload in committed:
+    for job_id, fence_token, worker_id, job_name, payload, meta in committed:
         if success := read_receipt(connection, job_id, fence_token):
-            success.cleaned_arguments = clean(job_name, payload)
+            success.cleaned_arguments = clean(job_name, payload, meta)
             complete_jobs(connection, [success], worker_id=worker_id)
 
 

@@ -49,7 +49,7 @@ SELECT @receipt(%(job_id)s::bigint)::text
 --
 -- limit  int  at least 1
 --
--- Returns `id`, `fence_token`, `locked_by`, `job_name` and `payload` of each.
+-- Returns `id`, `fence_token`, `locked_by`, `job_name`, `payload` and `meta` of each.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_running, job_cursors_pkey
 
@@ -61,10 +61,12 @@ SELECT job.id,
     job.fence_token,
     job.locked_by,
     job.job_name,
-    job.payload::text AS payload
+    job.payload::text AS payload,
+    job.meta::text AS meta
 FROM running
 CROSS JOIN LATERAL (
-    SELECT jobs_active.id, jobs_active.fence_token, jobs_active.locked_by, jobs_active.job_name, jobs_active.payload
+    SELECT jobs_active.id, jobs_active.fence_token, jobs_active.locked_by, jobs_active.job_name, jobs_active.payload,
+        jobs_active.meta
     FROM jobs_active
     WHERE jobs_active.id = running.id
         AND jobs_active.fence_token = running.fence_token

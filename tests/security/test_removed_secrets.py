@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -105,6 +106,46 @@ def test_a_secret_is_found_by_its_name_at_any_depth(make, build):
     assert kept(handle) == build(REMOVED)
 
 
+@pytest.mark.parametrize(
+    ("build", "secret"),
+    [
+        (lambda text: {"api_keys": [text]}, SECRET),
+        (lambda text: {"password_confirm": text}, SECRET),
+        (lambda text: {"passwordConfirmation": text}, SECRET),
+        (lambda text: {"pwd": text}, SECRET),
+        (lambda text: {"stripe_key": text}, "sk_live_" + "a1B2" * 6),
+        (lambda text: {"headers": {"Authorization": text}}, "Bearer abc"),
+        (lambda text: {"headers": {"authorization": text}}, "Basic YW5uOmh1bnRlcjI="),
+        (lambda text: {"headers": [["Authorization", text]]}, "Bearer abcdef123456"),
+    ],
+    ids=["plural", "confirm", "confirmation", "pwd", "prefix", "bearer", "basic", "pairs"],
+)
+def test_each_kind_of_secret_is_found_alone_in_arguments_and_in_meta(build, secret):
+    text = json.dumps(build(secret))
+
+    cleaned = clean_arguments(text, f'{{"data": {text}}}', None)
+
+    assert json.loads(cleaned) == {"payload": build(REMOVED), "meta": {"data": build(REMOVED)}}
+
+
+@pytest.mark.parametrize("options", [{}, {"atomic": True}])
+def test_meta_loses_only_its_password_and_a_clone_never_gets_the_placeholder(
+    declare, calls, options
+):
+    @declare(**options)
+    def connect(context: JobContext, host):
+        calls.append(context.meta["password"])
+
+    handle = connect.using(meta={"password": SECRET, "user": 7}, tags=["crm"]).enqueue("crm")
+    run_jobs()
+
+    meta = CompletedJob.objects.get().meta
+    assert (calls, kept(handle)) == ([SECRET], {"host": "crm"})
+    assert (meta["data"], meta["tags"]) == ({"password": REMOVED, "user": 7}, ["crm"])
+    with pytest.raises(OperationError, match="meta 'password'"):
+        operations.clone(handle.id)
+
+
 def test_an_objects_field_is_removed(declare):
     @declare
     def connect(login: Login):
@@ -139,13 +180,18 @@ def test_ids_and_values_that_are_not_text_stay_and_can_be_cloned(make, calls):
         "page_token": "page-2",
         "authorization": "auth_81",
         "plan": "Basic subscription",
+        "refund_authorization": "Basic approval",
+        "bonds": ["Bearer certificates", "sk_live_stream", "sk-live-stream-bratislava-2026"],
+        "env": {"PWD": "/srv/shop"},
+        "secrets": ["stripe"],
+        "password_reset_url": "/reset/",
         "key": "7",
         "is_secret": True,
         "api_key": uuid4(),
         "password": "",
         "note": f"It says {REMOVED}.",
     }
-    handle = make().enqueue(**arguments)
+    handle = make().using(meta={"page_token": "page-2"}).enqueue(**arguments)
     run_jobs()
     operations.clone(handle.id)
     run_jobs()
@@ -217,17 +263,18 @@ def test_a_password_stays_only_while_an_earlier_debounced_job_may_need_it(make, 
     connect = make(debounce="1s", unique_by=[])
     jobs = []
     for value in ("old", SECRET):
-        connect.enqueue(password=value)
+        connect.using(meta={"pwd": value}).enqueue(password=value)
         ActiveJob.objects.exclude(status="running").update(status="pending", scheduled_at=LONG_AGO)
         jobs += claim_jobs(connection).jobs
     earlier, job = jobs
     ActiveJob.objects.filter(pk=earlier.id).update(**claim)
-    cleaned = clean_arguments_of("connect", job.payload)
+    cleaned = clean_arguments_of("connect", job.payload, job.meta)
     success = Success(job.id, job.fence_token, None, cleaned_arguments=cleaned)
 
     complete_jobs(connection, [success], worker_id=WORKER)
 
     assert kept(job) == {"password": password}
+    assert CompletedJob.objects.get(pk=job.id).meta["data"] == {"pwd": password}
 
 
 @pytest.mark.parametrize(
@@ -273,16 +320,17 @@ def test_a_successor_that_never_runs_keeps_no_password(make, calls):
     old = connect.enqueue(password="old")
     with running():
         old.cancel()
-        new = connect.enqueue(password=SECRET)
+        new = connect.using(meta={"pwd": SECRET}).enqueue(password=SECRET)
     run_jobs()
 
     assert calls == [{"password": "old"}]
     assert (new.status, kept(new)) == ("completed", {"password": REMOVED})
+    assert SECRET not in str(list(CompletedJob.objects.values()))
 
 
 @pytest.mark.parametrize("completer", ["maintenance", "the next attempt"])
 def test_a_job_with_a_receipt_keeps_no_password(make, calls, completer):
-    handle = make(atomic=True).enqueue(password=SECRET)
+    handle = make(atomic=True).using(meta={"pwd": SECRET}).enqueue(password=SECRET)
     (job,) = claim_jobs(connection).jobs
     if completer == "the next attempt":
         # The job is requeued just before its receipt commits.
@@ -299,14 +347,16 @@ def test_a_job_with_a_receipt_keeps_no_password(make, calls, completer):
         run_jobs()
 
     assert (calls, kept(handle)) == ([], {"password": REMOVED})
+    assert SECRET not in str(list(CompletedJob.objects.values()))
 
 
 def test_a_job_that_ran_without_a_row_keeps_no_password(make):
     connect = make()
-    row = connect.prepare(host="crm", password=SECRET).row
-    cleaned = clean_arguments(row.payload, connect.definition)
+    row = connect.using(meta={"pwd": SECRET}).prepare(host="crm", password=SECRET).row
+    cleaned = clean_arguments(row.payload, row.meta, connect.definition)
     success = Success(1, 0, None, cleaned_arguments=cleaned)
 
     record_job(connection, row, success, worker_id=WORKER, began_at=timezone.now())
 
     assert kept(success) == {"host": "crm", "password": REMOVED}
+    assert CompletedJob.objects.get().meta["data"] == {"pwd": REMOVED}

@@ -1,9 +1,9 @@
-"""Remove passwords and API keys from the arguments that a completed job leaves in the history.
+"""Remove passwords and API keys from the arguments and meta that a completed job leaves behind.
 
-Only text is removed: by its name, or as the password of a URL. The names are fewer than those that
-cause a warning (secret_values.py): a ``page_token`` or a payment's ``authorization`` is an id,
-which clones and queries need. ``redact`` alone removes nothing, because an erasure must still find
-personal data.
+Only text is removed: by its name, by its form, or as the password of a URL. The names and forms
+are fewer than those that cause a warning (secret_values.py): a ``page_token`` or a payment's
+``authorization`` is an id, which clones and queries need. ``redact`` alone removes nothing,
+because an erasure must still find personal data.
 
 Dead and cancelled jobs keep everything, since their hooks and redrives run with it.
 """
@@ -16,6 +16,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from ...conf import get_settings
+from ...schema.job_meta import DATA, read_meta_entry
 from ..registry import registry
 from .codec import ARRAY_TAGS, NOTED, TYPED, split_tag
 from .payloads import encode
@@ -38,44 +39,66 @@ _USER_AND_PASSWORD: Final = re.compile(r'://[^\s/?#:"]*:[^\s/?#]+@')
 
 #: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and ``password1``.
 _NAME: Final = re.compile(
-    r"(?:pass(?:word[12]?|wd|phrase)|secret|(?:api|private|secret|access)[_-]?key"
-    r"|(?:access|api|auth|bearer|refresh|secret)[_-]?token)\Z",
+    r"(?:(?:pass(?:word|wd|phrase)|pwd)(?:s|[_-]?(?:[12]|again|confirm(?:ation)?|repeat))?|secret"
+    r"|(?:api|private|secret|access)[_-]?keys?"
+    r"|(?:access|api|auth|bearer|refresh|secret)[_-]?tokens?)\Z",
     re.IGNORECASE,
 )
-_LONGEST_NAME: Final = len("refresh_token")
+_LONGEST_NAME: Final = len("passphrase_confirmation")
 
 #: The end of a key in JSON that may match ``_NAME``. It starts with a literal, which is fast.
-_END_OF_KEY: Final = re.compile(r'":(?<=(?i:ord|rd1|rd2|swd|ase|ret|key|ken)":)')
+_END_OF_KEY: Final = re.compile(
+    r'":(?<=(?i:word|ords|sswd|.pwd|.wds|rase|ases|..[de_-][12]|gain|firm|peat|cret|.key|keys'
+    r'|oken|kens|tion)":)(?<!(?i:[^a]tion)":)(?<!(?i:[^mz]ation)":)'
+)
+
+#: How the keys of well-known services start. A JWT or an AWS key id may be only an id.
+_FORMS: Final = (
+    r"-----BEGIN [A-Z ]*PRIVATE KEY|sk_(?:live|test)_[^\W_]{16}|rk_(?:live|test)_[^\W_]{16}"
+    r"|sk-(?:ant|proj)-[\w-]{40}|whsec_[\w+/]{24}|SG\.[\w-]{22}\.|gh[opsru]_[^\W_]{36}"
+    r"|github_pat_\w{22}|glpat-[\w-]{20}|xox[abeprs]-\d|AIza[\w-]{35}|npm_[^\W_]{36}|pypi-AgE"
+    r"|Bearer (?=\S*\d)[\w.~+/=-]{12}"
+)
+_SECRET_VALUE: Final = re.compile(_FORMS, re.ASCII)
+
+#: Occurs in JSON that has such a value.
+_SECRET_IN_JSON: Final = re.compile(f'"(?:{_FORMS})', re.ASCII)
+
+#: An HTTP credential, if its name is ``Authorization``. "Basic approval" is ordinary text.
+_CREDENTIAL: Final = re.compile(
+    r"(?i:bearer) \S+|(?i:api-?key|basic|bot|token) (?![A-Z]?[a-z]+\Z)\S+"
+)
+_AUTHORIZATION: Final = "authorization"
 
 #: The tags whose content is part of the value that has the name.
 _CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, TYPED, NOTED})
 
 
-def clean_arguments(payload: str, definition: JobDefinition | None) -> str | None:
-    """Return those arguments in a JSON payload that have secrets, without them. Never raises.
+def clean_arguments(
+    payload: str, meta: str | None, definition: JobDefinition | None
+) -> str | None:
+    """Return those parts of a job that have secrets, without them. Never raises.
 
-    The result is a JSON object, or None if there is nothing to remove.
+    The result is None if there is nothing to remove. Otherwise it is a JSON object, whose
+    ``payload`` and ``meta`` each have the entries to replace in that column, if there are any.
     """
+    cleaned: dict[str, Any] = {}
     # A Celery task is stored as a message, whose parts are text.
-    if definition is not None and definition.is_foreign:
+    if definition is None or not definition.is_foreign:
+        parameters = definition.task_parameters if definition else ()
+        redacted = definition.redact if definition else ()
+        if _may_have_secret(payload, parameters, redacted):
+            cleaned["payload"] = _clean_entries(payload, parameters, redacted)
+    if meta is not None and f'"{DATA}"' in meta and _may_have_secret(meta, (), ()):
+        cleaned["meta"] = _clean_entries(encode({DATA: read_meta_entry(meta, DATA)}), (), ())
+    if not any(cleaned.values()) or get_settings().secrets == "allow":
         return None
-    parameters = definition.task_parameters if definition else ()
-    redacted = definition.redact if definition else ()
-    # This runs for every success, so rule out most jobs without parsing their payload.
-    for name in (*parameters, *redacted):
-        if _is_secret(name, redacted):
-            return _clean_payload(payload, parameters, redacted)
-    for key in _END_OF_KEY.finditer(payload):
-        if _NAME.search(payload, key.start() - _LONGEST_NAME, key.start()):
-            return _clean_payload(payload, parameters, redacted)
-    if "://" in payload and _USER_AND_PASSWORD.search(payload):
-        return _clean_payload(payload, parameters, redacted)
-    return None
+    return encode({column: entries for column, entries in cleaned.items() if entries})
 
 
-def clean_arguments_of(job_name: str, payload: str) -> str | None:
+def clean_arguments_of(job_name: str, payload: str, meta: str | None) -> str | None:
     """Like ``clean_arguments``, for a job that completes outside its own attempt."""
-    return clean_arguments(payload, registry.peek(job_name))
+    return clean_arguments(payload, meta, registry.peek(job_name))
 
 
 def has_placeholder(payload: str) -> bool:
@@ -83,21 +106,33 @@ def has_placeholder(payload: str) -> bool:
     return _PLACEHOLDER.search(payload) is not None
 
 
-def _clean_payload(
-    payload: str, parameters: Sequence[str], redacted: Collection[str]
-) -> str | None:
-    if get_settings().secrets == "allow":
-        return None
+def _may_have_secret(text: str, parameters: Sequence[str], redacted: Collection[str]) -> bool:
+    """Rule out most JSON without parsing it, because this runs for every success."""
+    for name in (*parameters, *redacted):
+        if _is_secret(name, redacted):
+            return True
+    for key in _END_OF_KEY.finditer(text):
+        name = text[max(key.start() - _LONGEST_NAME, 0) : key.start()]
+        if _NAME.search(name) or name.lower().endswith(_AUTHORIZATION):
+            return True
+    if "://" in text and _USER_AND_PASSWORD.search(text):
+        return True
+    return _SECRET_IN_JSON.search(text) is not None
+
+
+def _clean_entries(
+    text: str, parameters: Sequence[str], redacted: Collection[str]
+) -> dict[str, Any]:
+    """Return the entries of a JSON object that have secrets, without them."""
     try:
-        stored = json.loads(payload)
+        stored = json.loads(text)
         cleaned = {name: _clean(value, name, redacted) for name, value in stored.items()}
         if parameters and ARGS in stored:
             cleaned[ARGS] = _clean_positional(cleaned[ARGS], parameters, redacted)
-        changed = {name: value for name, value in cleaned.items() if value != stored[name]}
-        return encode(changed) if changed else None
+        return {name: value for name, value in cleaned.items() if value != stored[name]}
     except (AttributeError, RecursionError, ValueError):
         # SQL can store any JSON as a payload.
-        return None
+        return {}
 
 
 def _is_secret(name: str, redacted: Collection[str]) -> bool:
@@ -117,7 +152,14 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
         return [_clean(part, name, redacted) for part in value]
     if not isinstance(value, str) or value == "":
         return value
-    if _is_secret(name, redacted):
+    # A shell's PWD is its working directory.
+    is_directory = name.lower().endswith("pwd") and value.startswith("/")
+    is_credential = name.lower().endswith(_AUTHORIZATION) and _CREDENTIAL.fullmatch(value)
+    if (
+        (_is_secret(name, redacted) and not is_directory)
+        or is_credential
+        or _SECRET_VALUE.match(value)
+    ):
         return REMOVED
     return _URL_WITH_PASSWORD.sub(rf"\1{REMOVED}@", value)
 

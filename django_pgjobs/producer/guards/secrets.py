@@ -38,7 +38,9 @@ def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int
         ImproperlyConfigured: there is no key to encrypt with.
     """
     if REMOVED in payload:
-        _refuse_removed_secret(payload, definition)
+        _refuse_removed_secret(
+            definition.by_name(json.loads(payload)), "argument", definition.name
+        )
     conf = get_settings()
     encrypts_by_default = conf.encrypt and definition.encrypt is None
     if definition.encrypt or encrypts_by_default:
@@ -68,6 +70,8 @@ def check_meta_for_secrets(meta: str, job_name: str) -> None:
     Raises:
         InvalidPayload: as ``protect_arguments``.
     """
+    if REMOVED in meta:
+        _refuse_removed_secret(read_meta_entry(meta, DATA, {}), "meta", job_name)
     if get_settings().secrets == "allow":
         return
     if find_secret(meta) is None and not has_secret_link(meta):
@@ -95,12 +99,12 @@ def warn_of_secret(job_name: str, name: str) -> None:
     _warn_once(f"The argument {name!r} of {job_name} {_ADVICE}, {remedies}.", "allow")
 
 
-def _refuse_removed_secret(payload: str, definition: JobDefinition) -> None:
-    for name, value in definition.by_name(json.loads(payload)).items():
+def _refuse_removed_secret(values: dict[str, Any], kind: str, job_name: str) -> None:
+    for name, value in values.items():
         if has_placeholder(encode(value)):
             raise InvalidPayload(
-                f"The argument {name!r} of {definition.name} comes from a completed job, whose "
-                "passwords and API keys were removed. Pass the real value again.",
+                f"The {kind} {name!r} of {job_name} comes from a completed job, whose "
+                "passwords and API keys were removed. Enqueue the job with the real value.",
                 argument=name,
             )
 

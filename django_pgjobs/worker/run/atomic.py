@@ -62,7 +62,9 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> RecordedSucc
     # The previous attempt may have committed a receipt just as another statement requeued the job.
     # That statement couldn't see the receipt, so look for it before calling the handler again.
     if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
-        committed.cleaned_arguments = clean_arguments(attempt.job.payload, attempt.definition)
+        committed.cleaned_arguments = clean_arguments(
+            attempt.job.payload, attempt.job.meta, attempt.definition
+        )
         return committed
     handler_transaction = HandlerTransaction(attempt.context)
     outcome = None

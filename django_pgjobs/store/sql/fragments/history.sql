@@ -3,13 +3,18 @@
 -- kept_columns(job): the columns that a job takes along to the history.
 @job.@KEPT
 
--- completed_columns(job, cleaned): like kept_columns, with the arguments in `cleaned`, which lack their secrets.
-@job.@KEPT EXCLUDE (payload),
+-- completed_columns(job, cleaned): like kept_columns, with the entries in `cleaned`, which lack their secrets.
+@job.@KEPT EXCLUDE (payload, meta),
 CASE
-    WHEN @cleaned IS NULL THEN @job.payload
+    WHEN @cleaned -> 'meta' IS NULL THEN @job.meta
+    WHEN @is_debounced(@job) AND @owes_arguments(@job) THEN @job.meta
+    ELSE @job.meta || (@cleaned -> 'meta')
+END AS meta,
+CASE
+    WHEN @cleaned -> 'payload' IS NULL THEN @job.payload
     WHEN @is_debounced(@job) AND @owes_arguments(@job) THEN @job.payload
     -- An argument that was encrypted while the job ran stays encrypted.
-    ELSE @job.payload || (@cleaned - ARRAY(
+    ELSE @job.payload || ((@cleaned -> 'payload') - ARRAY(
         SELECT argument.key FROM jsonb_each(@job.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
     ))
 END AS payload

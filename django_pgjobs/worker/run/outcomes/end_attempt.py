@@ -159,7 +159,7 @@ def build_success(attempt: Attempt, result: Any) -> Success:
         # In place of the result, store a note on why it is missing.
         outcome.result = encode_not_stored(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
-    outcome.cleaned_arguments = clean_arguments(job.payload, attempt.definition)
+    outcome.cleaned_arguments = clean_arguments(job.payload, job.meta, attempt.definition)
     return outcome
 
 
