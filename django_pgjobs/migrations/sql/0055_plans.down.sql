@@ -4,7 +4,7 @@
 
 DROP FUNCTION pgjobs_plan_find_maintenance_work_41553787;
 
-DROP FUNCTION pgjobs_plan_complete_jobs_24f453df;
+DROP FUNCTION pgjobs_plan_complete_jobs_7fd06345;
 
 CREATE OR REPLACE FUNCTION pgjobs_after_end(job jobs_completed) RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN

@@ -111,7 +111,7 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_24f453df(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
+CREATE FUNCTION pgjobs_plan_complete_jobs_7fd06345(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
@@ -164,9 +164,27 @@ RETURN QUERY WITH finished AS (
                     ELSE (latest.taken_at, latest.job_id) > (jobs_active.created_at, jobs_active.id)
                 END
         ) END IS NULL)
-    RETURNING jobs_active.id, jobs_active.job_name, jobs_active.tenant_id, jobs_active.queue_name, jobs_active.priority, jobs_active.fence_token, jobs_active.attempt, jobs_active.max_attempts, jobs_active.claims, jobs_active.payload_version, jobs_active.meta, jobs_active.group_key, jobs_active.idempotency_key, jobs_active.batch_id, jobs_active.created_at, jobs_active.scheduled_at, jobs_active.expires_at, jobs_active.started_at, jobs_active.generation, jobs_active.locked_by, jobs_active.locked_at,
+    RETURNING jobs_active.id, jobs_active.job_name, jobs_active.tenant_id, jobs_active.queue_name, jobs_active.priority, jobs_active.fence_token, jobs_active.attempt, jobs_active.max_attempts, jobs_active.claims, jobs_active.payload_version, jobs_active.group_key, jobs_active.idempotency_key, jobs_active.batch_id, jobs_active.created_at, jobs_active.scheduled_at, jobs_active.expires_at, jobs_active.started_at, jobs_active.generation, jobs_active.locked_by, jobs_active.locked_at,
     CASE
-        WHEN given.cleaned IS NULL THEN jobs_active.payload
+        WHEN given.cleaned -> 'meta' IS NULL THEN jobs_active.meta
+        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND EXISTS (
+            SELECT FROM job_places AS own
+            JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
+            WHERE own.gate = jobs_active.meta ->> 'key_gate'
+                AND own.job_id = jobs_active.id
+                AND (
+                    SELECT other.started_at IS NULL
+                        OR other.started_at = other.locked_at
+                            AND other.locked_at > statement_timestamp() - interval '1 minute'
+                            AND NOT (other.locked_by = jobs_active.locked_by AND other.locked_at <= jobs_active.locked_at) IS TRUE
+                    FROM jobs_active AS other
+                    WHERE other.id = earlier.job_id
+                )
+        ) THEN jobs_active.meta
+        ELSE jobs_active.meta || (given.cleaned -> 'meta')
+    END AS meta,
+    CASE
+        WHEN given.cleaned -> 'payload' IS NULL THEN jobs_active.payload
         WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND EXISTS (
             SELECT FROM job_places AS own
             JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
@@ -181,7 +199,7 @@ RETURN QUERY WITH finished AS (
                     WHERE other.id = earlier.job_id
                 )
         ) THEN jobs_active.payload
-        ELSE jobs_active.payload || (given.cleaned - ARRAY(
+        ELSE jobs_active.payload || ((given.cleaned -> 'payload') - ARRAY(
             SELECT argument.key FROM jsonb_each(jobs_active.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
         ))
     END AS payload,
