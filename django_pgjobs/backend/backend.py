@@ -37,7 +37,7 @@ from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job
 from .options import check_keys, check_paths, find_problems
-from .results import as_json, find_result, new_result
+from .results import as_json_argument, find_result, new_result
 from .tasks import PgJobsTask, find_task
 from .unique import brief_result, existing_result
 
@@ -98,7 +98,7 @@ class PgJobsBackend(BaseTaskBackend):
             TransactionManagementError: A ``task_enqueued`` receiver broke the transaction.
         """
         self.validate_task(task)
-        arguments = {"args": as_json(list(args)), "kwargs": as_json(kwargs)}
+        arguments = {"args": as_json_argument(list(args)), "kwargs": as_json_argument(kwargs)}
         job = self._row(task, arguments)
         with on_common_shard([job]):
             write = self._write if job.idempotency_key is None else self._write_unique

@@ -18,8 +18,9 @@ from ..adapters.compat import (
     TaskResultStatus,
     normalize_json,
 )
-from ..definitions.arguments.encryption import stored_arguments
+from ..definitions.arguments.encryption import arguments_with_safe_text
 from ..definitions.arguments.payloads import is_erased
+from ..definitions.arguments.safe_text import may_have_safe_text
 from ..definitions.attempts.context import JobContext, claimed_meta
 from ..definitions.attempts.errors import class_path
 from ..definitions.attempts.results import decode_result
@@ -53,6 +54,22 @@ _NO_FAILURE: Final = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 def as_json(value: Any) -> Any:
     """Return a value after a round trip through JSON. Raises TypeError if it has no JSON form."""
     return json.loads(json.dumps(normalize_json(value)))
+
+
+def as_json_argument(value: Any) -> Any:
+    """Like ``as_json``, but safe text stays safe, as it does on Django's own backends."""
+    return _round_trip(normalize_json(value))
+
+
+def _round_trip(value: Any) -> Any:
+    if not may_have_safe_text([value]):
+        return json.loads(json.dumps(value))
+    if isinstance(value, dict):
+        # JSON turns keys into text, so that two may become one. The last of them wins.
+        positions = _round_trip({key: position for position, key in enumerate(value)})
+        members = list(value.values())
+        return {key: _round_trip(members[position]) for key, position in positions.items()}
+    return [_round_trip(member) for member in value] if isinstance(value, list) else value
 
 
 def new_result(
@@ -139,7 +156,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         job.id,
         status,
         job.created_at,
-        {} if is_erased(job.payload) else stored_arguments(job),
+        {} if is_erased(job.payload) else arguments_with_safe_text(job),
         attempts=[(attempt.worker_id, attempt.started_at) for attempt in attempts],
         errors=[_task_error(failure) for failure in failures],
         finished_at=getattr(job, "completed_at", None),

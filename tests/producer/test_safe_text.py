@@ -7,7 +7,7 @@ from decimal import Decimal
 
 import pytest
 from django.template import Context, Engine
-from django.utils.html import format_html
+from django.utils.html import conditional_escape, format_html
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext_lazy
 
@@ -24,6 +24,7 @@ from django_pgjobs.mail.delivery import send_email
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.app.tasks import task
 
 pytestmark = pytest.mark.django_db
 
@@ -34,6 +35,11 @@ PLAIN = "<b>Tea &amp; cake</b>"
 @dataclass
 class Notice:
     text: str
+
+
+@task
+def escape(texts, by_key):
+    return [conditional_escape(text) for text in (*texts, *by_key.values())]
 
 
 @pytest.fixture
@@ -96,6 +102,23 @@ def test_each_string_arrives_as_it_was(notify, seen, request, value, is_encrypte
     run_jobs()
 
     assert types_in(seen) == types_in([value])
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_task_gets_the_safe_text_that_it_gets_from_django(request, is_encrypted):
+    if is_encrypted:
+        request.getfixturevalue("_encrypted")
+    # JSON makes one key of the last two.
+    result = escape.enqueue([SAFE, PLAIN], {"z": SAFE, "a": PLAIN, 7: SAFE, "7": PLAIN})
+    by_keyword = escape.enqueue(texts=(PLAIN, SAFE), by_key={})
+    run_jobs()
+    result.refresh()
+    by_keyword.refresh()
+
+    escaped = conditional_escape(PLAIN)
+    assert result.return_value == [SAFE, escaped, SAFE, escaped, escaped]
+    assert by_keyword.return_value == [escaped, SAFE]
+    assert types_in(escape.get_result(result.id).args[0]) == types_in([SAFE, PLAIN])
 
 
 def test_an_argument_in_a_file_stays_safe(notify, seen, settings):
