@@ -97,7 +97,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     expiry, and wait for them again. So do the jobs that their failure has unblocked, unless those
     are under way. A job that never started keeps a start time that is still in the future.
     Redriving a member of a cancelled batch lets that batch run jobs again. An ``on_failure`` hook
-    that hasn't started is cancelled.
+    is cancelled, unless it is under way.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.

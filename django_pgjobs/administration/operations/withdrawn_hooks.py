@@ -1,7 +1,9 @@
-"""A redrive cancels the ``on_failure`` hooks of its jobs, unless they have started.
+"""A redrive cancels the ``on_failure`` hooks of its jobs, unless they are under way.
 
 Such a hook would report a failure that has been taken back. It could even run after the job has
 succeeded, and undo its work. If the job fails again, it gets a new hook.
+
+A hook that is running or has saved progress goes on. It may be the one that redrives the job.
 """
 
 from __future__ import annotations

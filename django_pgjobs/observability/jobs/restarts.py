@@ -39,7 +39,7 @@ def warn_of_restart(job: BaseJob) -> list[str]:
 
 
 def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
-    """Explain that a job waits for the hook of a cancelled job, or return an empty string."""
+    """Explain that a job waits for the hook of an earlier job, or return an empty string."""
     # If the awaited job is a parent of this one, the wait is an ordinary dependency.
     parents = JobDependency.objects.values_list("parent_id", flat=True)
     if parents.filter(job_id=job.pk, parent_id=awaited.pk).exists():
@@ -48,7 +48,7 @@ def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
     if predecessor_id is None:
         return ""
     text = _(
-        "Job #%(job)d restarts the cancelled job #%(old)d. It is waiting for that job's "
+        "Job #%(job)d restarts job #%(old)d. It is waiting for that job's "
         "on_failure hook, job #%(hook)d (%(name)s), which could otherwise undo the new work."
     )
     values = {"job": job.pk, "old": predecessor_id, "hook": awaited.pk, "name": awaited.job_name}

@@ -10,8 +10,10 @@ BEGIN
         hook_id := enqueue_hook(
             job.id, job.status, job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta
         );
-        -- The next job with the key waits for the hook: see find_awaited_hooks.
-        IF hook_id IS NOT NULL AND job.status = 'cancelled' AND job.end_reason <> @EXPIRED_END AND @has_key(job) THEN
+        -- The next job with the key waits for the hook: see find_awaited_hooks. But a failed run doesn't hold up its schedule.
+        IF hook_id IS NOT NULL AND @has_key(job)
+            AND (job.meta -> 'schedule' IS NULL OR job.status = 'cancelled' AND job.end_reason <> @EXPIRED_END)
+        THEN
             INSERT INTO job_places (gate, job_id) VALUES (@hooks_of_key(job), hook_id);
         END IF;
     END IF;

@@ -56,11 +56,11 @@ def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Jo
 
 
 def withdraw_hooks(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock the hooks of redriven jobs that haven't started, for the caller to cancel."""
+    """Lock the hooks of redriven jobs that aren't under way, for the caller to cancel."""
     return fetch_values(connection, "administer/withdraw_hooks", {"ids": list(ids)})
 
 
 def find_awaited_hooks(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map claimed jobs to an unfinished hook of a cancelled job that had their key."""
+    """Map claimed jobs to an unfinished hook of an earlier job that had their key."""
     rows = run(connection, "gates/find_awaited_hooks", {"ids": list(ids)})
     return {row[0]: row[1] for row in rows}

@@ -94,7 +94,7 @@ WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
     AND job_dependencies.status IS NOT NULL
 
 
--- administer/withdraw_hooks: lock the on_failure jobs of redriven jobs that have not started, and take back their cause.
+-- administer/withdraw_hooks: lock the on_failure jobs of redriven jobs that are not under way, and take back their cause.
 --
 -- ids  bigint[]  jobs that this transaction has redriven
 --
@@ -111,8 +111,7 @@ WITH waiting AS MATERIALIZED (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.id = edge.job_id
-            AND jobs_active.status <> 'running'
-            AND jobs_active.started_at IS NULL
+            AND NOT @is_under_way(jobs_active)
             AND jobs_active.generation = 0
             AND jobs_active.job_name <> @SETTLE
         FOR UPDATE SKIP LOCKED
@@ -129,16 +128,16 @@ WHERE job_dependencies.job_id = waiting.job_id
 RETURNING job_dependencies.job_id
 
 
--- gates/find_awaited_hooks: find the unfinished on_failure jobs of cancelled jobs that had the keys of some claimed jobs.
+-- gates/find_awaited_hooks: find the unfinished on_failure jobs of earlier jobs that had the keys of some claimed jobs.
 --
 -- ids  bigint[]
 --
--- A hook that had started before the enqueue doesn't count. It may have enqueued the job itself, and be waiting for it.
+-- A hook that was running or snoozing at the enqueue doesn't count. It may have enqueued the job, or be waiting for it.
 -- Nor does a redrive: a redriven hook waits for its own job, and a redriven job has cancelled its hook.
 --
 -- Returns `id` of each job that has to wait, and the `hook_id` of the newest such hook.
 -- Locks   nothing.
--- Index   jobs_active_pkey, job_places_pkey
+-- Index   jobs_active_pkey, job_places_pkey, job_attempts_pkey
 SELECT job.id,
     awaited.job_id AS hook_id
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
@@ -148,7 +147,18 @@ CROSS JOIN LATERAL (
     FROM job_places
     WHERE job_places.gate = @hooks_of_key(job)
         AND (
-            SELECT hook.generation = 0 AND (hook.started_at IS NULL OR hook.started_at > job.created_at)
+            SELECT hook.generation = 0 AND CASE
+                    WHEN hook.started_at IS NULL OR hook.started_at > job.created_at THEN true
+                    WHEN hook.locked_at <= job.created_at THEN false
+                    -- It was awaiting the retry of a failed attempt.
+                    ELSE (
+                        SELECT tried.outcome <> 'snoozed' AND tried.finished_at < job.created_at
+                        FROM job_attempts AS tried
+                        WHERE tried.job_id = hook.id AND tried.started_at <= job.created_at
+                        ORDER BY tried.claim DESC
+                        LIMIT 1
+                    )
+                END
             FROM jobs_active AS hook
             WHERE hook.id = job_places.job_id
         )

@@ -1,8 +1,8 @@
-"""Hooks: a job waits for the ``on_failure`` hook of a cancelled job that had its key.
+"""Hooks: a job waits for the ``on_failure`` hook of an earlier job that had its key.
 
 Otherwise the hook could run after the new job, and undo its work. It can't be dropped instead, as
-after a redrive, because it may release what the first enqueue has reserved. The hook of a dead or
-expired job delays nothing: an alert that is stuck must not hold up the next try.
+after a redrive, because it may release what the first enqueue has reserved. The hook of a
+schedule's dead or expired run delays nothing: an alert that is stuck must not stop the schedule.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""A redrive cancels a failure hook that hasn't started."""
+"""A redrive cancels a failure hook that isn't under way."""
 
 from __future__ import annotations
 
 import pytest
 
-from django_pgjobs import JobContext, Snooze, operations
+from django_pgjobs import JobContext, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import SETTLE
 from django_pgjobs.testing import advance, run_jobs
@@ -21,15 +21,17 @@ def done():
 
 @pytest.fixture
 def charge(declare, done):
-    @declare(name="hook")
-    def mark_unpaid(context: JobContext, *, snoozes: bool = False):
-        if snoozes and not done:
+    @declare(name="hook", backoff=60)
+    def mark_unpaid(context: JobContext, *, fails: bool = False, has_steps: bool = False):
+        if has_steps:
+            context.step("release", lambda: None)
+        if fails and not done:
             done.append("began")
-            raise Snooze(60)
+            raise ConnectionError
         done.append("unpaid")
 
     @declare(name="charge", unique_by=[], on_failure=mark_unpaid)
-    def charge(*, snoozes: bool = False):
+    def charge(*, fails: bool = False, has_steps: bool = False):
         done.append("paid")
 
     # A worker stores the hooks when it starts.
@@ -65,6 +67,17 @@ def test_nor_does_that_of_a_dependent_that_comes_back(charge, done):
     run_jobs()
 
     assert done == ["paid"]
+
+
+def test_nor_does_one_that_awaits_a_retry(charge, done):
+    job = cancelled(charge, fails=True)
+    run_jobs(raise_errors=False)
+    operations.redrive(job)
+    operations.redrive(CompletedJob.objects.get(job_name="hook").pk)
+    advance("1h")
+    run_jobs()
+
+    assert done == ["began", "paid"]
 
 
 def test_a_later_redrive_of_the_hook_does_not_run_it(charge, done):
@@ -106,9 +119,9 @@ def test_a_running_hook_finishes(charge, done):
     assert done == ["unpaid"]
 
 
-def test_so_does_one_between_its_attempts(charge, done):
-    job = cancelled(charge, snoozes=True)
-    run_jobs()
+def test_so_does_one_that_is_partway_through_its_steps(charge, done):
+    job = cancelled(charge, fails=True, has_steps=True)
+    run_jobs(raise_errors=False)
     operations.redrive(job)
     advance(60)
     run_jobs()

@@ -1,10 +1,10 @@
-"""A job waits for the failure hook of a cancelled job that had its key."""
+"""A job waits for the failure hook of an earlier job that had its key."""
 
 from __future__ import annotations
 
 import pytest
 
-from django_pgjobs import JobContext, operations
+from django_pgjobs import JobContext, Snooze, operations
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
@@ -103,19 +103,56 @@ def test_cancelling_the_hook_lets_the_job_go(declare_charge, done):
     assert done == ["paid 1"]
 
 
-def test_the_hook_of_a_dead_or_expired_job_delays_nothing(declare_charge, done):
+@pytest.mark.parametrize("expires", [None, "1s"], ids=["dead", "expired"])
+def test_nor_does_the_hook_of_a_dead_or_expired_job(declare_charge, done, expires):
     charge = declare_charge()
-    charge.enqueue(order=1, fails=True)
-    run_jobs(raise_errors=False)
-    charge.using(expires="1s").enqueue(order=1)
+    charge.using(expires=expires).enqueue(order=1, fails=True)
     advance(2)
-    run_jobs()
-    assert ActiveJob.objects.filter(job_name="hook").count() == 2
-
+    run_jobs(raise_errors=False)
     charge.enqueue(order=1)
+
+    catch_up()
+
+    assert done == ["unpaid 1", "paid 1"]
+
+
+def test_the_hook_of_a_failed_run_does_not_hold_up_its_schedule(declare_charge, done):
+    charge = declare_charge()
+    for _ in range(2):
+        run = charge.enqueue(order=1, fails=True)
+        ActiveJob.objects.filter(pk=run.id).update(meta={"schedule": "dues"})
+        run_jobs(raise_errors=False)
+
+    assert list(ActiveJob.objects.values_list("job_name", flat=True)) == ["hook", "hook"]
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [(ConnectionError(), ["unpaid", "paid"]), (Snooze(60), ["paid", "unpaid"])],
+    ids=["retry", "snooze"],
+)
+def test_a_job_waits_for_the_retry_of_a_hook_but_not_for_a_snooze(declare, done, error, expected):
+    errors = [error]
+
+    @declare(backoff=60)
+    def mark_unpaid():
+        if errors:
+            raise errors.pop()
+        done.append("unpaid")
+
+    @declare(unique_by=[], on_failure=mark_unpaid)
+    def charge():
+        done.append("paid")
+
+    run_jobs()
+    charge.enqueue().cancel()
+    run_jobs(raise_errors=False)
+    charge.enqueue()
+    run_jobs()
+    advance("1h")
     run_jobs()
 
-    assert done == ["paid 1"]
+    assert done == expected
 
 
 def test_a_hook_can_enqueue_the_job_again_and_wait_for_it(declare_charge, done):

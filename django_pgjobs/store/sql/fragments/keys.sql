@@ -86,10 +86,10 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
         AND @is_unfinished(hook.job_id)
 )
 
--- hooks_of_key(job): the gate under which job_places lists the on_failure hooks of cancelled jobs with a row's key.
+-- hooks_of_key(job): the gate under which job_places lists the on_failure hooks of finished jobs with a row's key.
 ('hook ' || @gate_of_key(@job))
 
--- waits_for_hook(job): whether a job that is blocked at a parent's gate waits there for the hook of a cancelled job.
+-- waits_for_hook(job): whether a job that is blocked at a parent's gate waits there for the hook of an earlier job.
 -- It has no dependency on that hook. Only a job with a key waits for one, which saves the lookups.
 (
     @has_key(@job)
@@ -201,7 +201,10 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
 
 -- readable_key_columns(): what is_superseded needs of jobs_active, for a job that isn't debounced.
 -- A producer may not read `generation`, which only matters for debounced jobs.
-(SELECT id, tenant_id, job_name, idempotency_key, meta, created_at, started_at, 1 AS generation)
+(
+    SELECT jobs_active.id, jobs_active.tenant_id, jobs_active.job_name, jobs_active.idempotency_key, jobs_active.meta,
+        jobs_active.created_at, jobs_active.started_at, 1 AS generation
+)
 
 -- replacement_of(job): the successor that `replace` has given a job, or null. A job without a key costs no lookup.
 CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_of(@job) END
