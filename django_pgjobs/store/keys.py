@@ -60,6 +60,7 @@ class Duplicate:
         holds_key: it has the key in the unique index.
         is_latest: it is the job of the last replace.
         is_superseded: an earlier replace has made its latest attempt its last.
+        awaits_parents: it is blocked until its parents finish.
 
     ``find_duplicates`` returns these states:
 
@@ -82,6 +83,7 @@ class Duplicate:
     holds_key: bool = False
     is_latest: bool = False
     is_superseded: bool = False
+    awaits_parents: bool = False
 
 
 @dataclass(frozen=True, slots=True)

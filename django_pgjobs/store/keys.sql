@@ -186,16 +186,7 @@ RETURNING job.id
 -- Returns nothing.
 -- Locks   the jobs' rows of job_places, until commit.
 -- Index   jobs_active_pkey, job_places_pkey
-WITH freed AS (
-    UPDATE jobs_active AS job
-    SET idempotency_key = NULL,
-        meta = coalesce(job.meta, '{}') || jsonb_strip_nulls(jsonb_build_object('expired_key', job.idempotency_key))
-    WHERE job.id = ANY (%(ids)s::bigint[])
-    RETURNING job.id, job.meta ->> 'key_gate' AS gate
-)
-DELETE FROM job_places
-USING freed
-WHERE job_places.gate = freed.gate AND job_places.job_id = freed.id
+@free_keys(%(ids)s::bigint[])
 
 
 -- keys/find_duplicates: find the unfinished jobs that have some keys, and whether they have started.
@@ -207,14 +198,16 @@ WHERE job_places.gate = freed.gate AND job_places.job_id = freed.id
 -- starts_within     interval  a worker starts or requeues a job within this time of claiming it
 -- own_id            bigint    the job whose handler is asking, which has started; null for none
 --
--- Returns `position` (from 1), `id`, `state`, `holds_key`, `is_latest` and `is_superseded`: see store.keys.Duplicate.
+-- Returns `position` (from 1), `id`, `state`, `holds_key`, `is_latest`, `is_superseded` and `awaits_parents`: see
+-- store.keys.Duplicate.
 -- Index   jobs_active_idempotency, jobs_active_pkey
 SELECT wanted.position,
     twin.id,
     job.state,
     job.idempotency_key IS NOT DISTINCT FROM wanted.idempotency_key AS holds_key,
     twin.id IN (SELECT latest.job_id FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.key_gate) AS latest) AS is_latest,
-    job.is_superseded
+    job.is_superseded,
+    job.awaits_parents
 FROM unnest(
     %(tenant_ids)s::bigint[],
     %(job_names)s::text[],
@@ -235,7 +228,8 @@ CROSS JOIN LATERAL (
             WHEN @is_standing_by(jobs_active) THEN 'successor'
             ELSE 'waiting'
         END AS state,
-        @is_superseded(own) AS is_superseded
+        @is_superseded(own) AS is_superseded,
+        @is_parent_gate(jobs_active.held_by) IS TRUE AS awaits_parents
     FROM jobs_active
     CROSS JOIN LATERAL @readable_key_columns() AS own
     WHERE jobs_active.id = twin.id

@@ -33,6 +33,8 @@ class UpdatedQueue(Queue):
         heirs = [job for job in unstarted if not self.waits_for(job, started)]
         current = [job for job in started if not (self.successor(job) or job.has_erased_successor)]
         is_protected = yields and (current if heirs else started)
+        if not new.if_missing and self.forfeit_if_doomed(heirs):
+            return self.replace(new)
         if is_protected and not unstarted:
             if new.if_started == "raise":
                 raise Refused("JobAlreadyStarted")
@@ -54,6 +56,13 @@ class UpdatedQueue(Queue):
         self.supersede(self.write(new), *unstarted)
         self.inherit_parents(new, started)
         return "added" if duplicates else "created", [new]
+
+    def forfeit_if_doomed(self, jobs):
+        """Free the key of jobs if none of them can run. Return whether there were such jobs."""
+        doomed = jobs if all(map(self.will_be_cancelled, jobs)) else []
+        for job in doomed:
+            job.has_lost_key = job.has_forfeited = True
+        return bool(doomed)
 
     def write(self, job):
         for option in CONDITIONS:

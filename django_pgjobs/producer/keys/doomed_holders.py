@@ -21,6 +21,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.doomed_holders import find_doomed, mark_forfeited
 from ...store.keys import give_up_keys
 from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows
+from .duplicate_search import DuplicatesByRequest
+from .duplicates import reusable
 from .key_order import ContendedKeyError
 from .restarts import lock_holder
 
@@ -48,6 +50,37 @@ def free_doomed_holder_key(
     mark_forfeited(connection, holder_id)
     clear_results(doomed)
     return doomed
+
+
+def free_doomed_duplicates(
+    connection: BaseDatabaseWrapper, found: DuplicatesByRequest, *, may_wait: bool
+) -> bool:
+    """Free the key of a replace whose arguments would only reach doomed jobs. Return whether.
+
+    With ``if_missing="skip"`` no job may be written, so the doomed ones get the arguments, in case
+    that a redrive saves them.
+
+    Raises:
+        ContendedKeyError: the call has to be split, or the duplicates have changed meanwhile.
+    """
+    for request, duplicates in found.items():
+        waiting = reusable(duplicates)
+        if not (request.job.may_create and all(job.awaits_parents for job in waiting)):
+            continue
+        ids = [job.id for job in waiting]
+        jobs = [request.job] * len(ids)
+        if not ids or len(find_doomed(connection, jobs, ids)) < len(ids):
+            continue
+        for job_id in ids:
+            # This raises unless there is only one request.
+            lock_holder(connection, job_id, may_wait=may_wait)
+        if len(find_doomed(connection, jobs, ids)) < len(ids):
+            raise ContendedKeyError
+        give_up_keys(connection, ids)
+        for job_id in ids:
+            mark_forfeited(connection, job_id)
+        return True
+    return False
 
 
 def find_repeats_of_doomed(

@@ -58,6 +58,7 @@ from ..gates.after_commit import unblock_after_commit
 from ..handles.enqueued import EnqueuedJob, build_handle
 from ..inserting import insert_or_find, with_shared_key
 from ..waking import wake_queues
+from .doomed_holders import free_doomed_duplicates
 from .duplicate_search import DuplicatesByRequest, DuplicateSearch
 from .duplicates import (
     BEHIND_STARTED_DUPLICATE,
@@ -119,6 +120,8 @@ def _insert_or_replace(
     # example, a started duplicate that only shares the key leaves the key free, but must still be
     # superseded.
     found = _find_once_none_is_claimed(search, replacing, may_wait=may_wait)
+    if free_doomed_duplicates(connection, found, may_wait=may_wait):
+        found = _find_once_none_is_claimed(search, replacing, may_wait=may_wait)
     to_insert = [
         request
         for request in requests

@@ -1,6 +1,6 @@
 -- Public: enqueues a job from SQL, in the caller's transaction.
 --
--- It returns the job's id, or that of the job that holds the key. It takes the key of an expired job. A
+-- It returns the job's id, or that of the job that holds the key. It takes the key of an expired or doomed job. A
 -- workflow's child that it returns is spared by cancel(children=True), as in record_needs. An option that is
 -- null comes from pgjobs_declarations.
 CREATE FUNCTION pgjobs_enqueue(
@@ -110,6 +110,21 @@ BEGIN
             AND job.idempotency_key = pgjobs_enqueue.idempotency_key;
         job_id := coalesce(holder_id, job_id);
         IF job_id IS NOT NULL THEN
+            BEGIN
+                -- As in free_doomed_holder_key. Until the holder is locked, a redrive of its parent can let it start.
+                IF cardinality(@needed_parents(job_id)) > 0 THEN
+                    PERFORM FROM jobs_active AS job WHERE job.id = job_id AND @is_doomed(job_id) FOR NO KEY UPDATE;
+                    IF FOUND AND (@is_doomed(job_id)) THEN
+                        @free_keys(ARRAY[job_id]);
+                        @forfeit(job_id);
+                        job_id := NULL;
+                        holder_id := NULL;
+                        CONTINUE;
+                    END IF;
+                END IF;
+            EXCEPTION WHEN insufficient_privilege THEN
+                NULL;
+            END;
             BEGIN
                 INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
                 SELECT tenant, need.name, '{}#' || gen_random_uuid(), job.id,

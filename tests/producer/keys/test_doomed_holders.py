@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from django.db import connection
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many, operations
-from django_pgjobs.models import CompletedJob
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.producer.attempts import running
@@ -102,6 +103,60 @@ def test_the_old_job_is_not_needed_if_its_parent_is_then_redriven(ship, done):
 
     assert done == ["shipped"]
     assert CompletedJob.objects.get(pk=old.id).end_reason == "unneeded"
+
+
+@pytest.mark.parametrize("key", [{}, {"idempotency_key": "order"}], ids=str)
+@pytest.mark.parametrize(
+    ("is_doomed", "if_missing", "outcome"),
+    [(True, None, "created"), (True, "skip", "replaced"), (False, None, "replaced")],
+)
+def test_a_replace_that_may_write_a_job_takes_the_key(
+    declare, done, *, key, is_doomed, if_missing, outcome
+):
+    @declare(unique_by=[])
+    def ship(address):
+        done.append(address)
+
+    parent = noop.enqueue()
+    ship.using(after=[parent, noop.using(delay="1h").enqueue()], **key).enqueue("old")
+    if is_doomed:
+        parent.cancel()
+
+    again = ship.using(replace=True, if_missing=if_missing, **key).prepare("new")
+    _, new = enqueue_many([noop.prepare(), again])
+    run_jobs()
+    assert (new.outcome, done) == (outcome, ["new"] if new.created else [])
+
+    operations.redrive(parent)
+    advance("1h")
+    run_jobs()
+    assert done == ["new"]
+
+
+@pytest.mark.parametrize(
+    ("in_batch", "is_doomed"), [(False, True), (True, True), (True, False)], ids=str
+)
+def test_so_does_an_enqueue_from_sql(ship, done, in_batch, is_doomed):
+    parents = [noop.using(delay="1h").prepare() for _ in range(2)]
+    if in_batch:
+        old = ship.using(after=enqueue_batch(parents)).enqueue()
+    else:
+        old = ship.using(after=noop.using(after=enqueue_many(parents)).enqueue()).enqueue()
+    run_jobs()
+    parent_id = ActiveJob.objects.earliest("pk").pk
+    if is_doomed:
+        operations.cancel(parent_id)
+
+    with connection.cursor() as cursor:
+        key = ActiveJob.objects.get(pk=old.id).idempotency_key
+        cursor.execute("SELECT pgjobs_enqueue('ship', idempotency_key => %s)", [key])
+        assert (cursor.fetchone()[0] != old.id) == is_doomed
+    run_jobs()
+    operations.redrive(parent_id)
+    advance("1h")
+    run_jobs()
+
+    assert done == ["shipped"]
 
 
 def test_a_job_keeps_its_key_while_its_parents_may_succeed(charge, ship):
