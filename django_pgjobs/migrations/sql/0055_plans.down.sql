@@ -66,6 +66,212 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION pgjobs_enqueue(
+    job_name         text,
+    arguments        jsonb     DEFAULT '{}',
+    queue            text      DEFAULT NULL,
+    priority         integer   DEFAULT NULL,
+    max_attempts     integer   DEFAULT NULL,
+    delay            interval  DEFAULT '0',
+    tenant           bigint    DEFAULT 0,
+    idempotency_key  text      DEFAULT NULL,
+    group_key        text      DEFAULT NULL,
+    payload_version  integer   DEFAULT NULL
+)
+RETURNS bigint
+LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+#variable_conflict use_variable
+DECLARE
+    due timestamptz := statement_timestamp() + greatest(delay, interval '0');
+    job_id bigint;
+    declared pgjobs_declarations;
+    is_provisional boolean;
+    holder_id bigint;
+    former_id bigint;
+BEGIN
+    IF jsonb_typeof(arguments) IS DISTINCT FROM 'object' THEN
+        RAISE EXCEPTION 'The arguments of % must be an object with the names of parameters as keys.', job_name
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    IF has_table_privilege('pgjobs_declarations'::text, 'SELECT') THEN
+        SELECT * INTO declared FROM pgjobs_declarations AS known WHERE known.job_name = job_name;
+    END IF;
+    is_provisional := declared.job_name IS NULL AND max_attempts IS NULL
+        AND has_column_privilege('jobs_active'::text, 'meta', 'INSERT');
+    queue := coalesce(queue, declared.queue_name, 'default');
+    priority := coalesce(priority, declared.priority, 0);
+    max_attempts := coalesce(max_attempts, declared.max_attempts, 3);
+    payload_version := coalesce(payload_version, declared.payload_version, 1);
+    IF idempotency_key IS NULL AND declared.unique_by = '{}' THEN
+        idempotency_key := '*';
+    ELSIF idempotency_key IS NULL AND declared.unique_by IS NOT NULL THEN
+        idempotency_key := pgjobs_key(declared.key_defaults || arguments, VARIADIC declared.unique_by);
+    END IF;
+    IF group_key IS NULL AND declared.group_by IS NOT NULL THEN
+        group_key := pgjobs_key(declared.key_defaults || arguments, VARIADIC declared.group_by);
+    END IF;
+    LOOP
+        IF declared.unique_for IS NOT NULL THEN
+            SELECT coalesce(
+                    (SELECT holder.id FROM (SELECT entry.id, entry.meta FROM (
+                        SELECT one.id, one.meta, ((one.expires_at IS NOT NULL AND one.expires_at <= statement_timestamp() AND one.started_at IS NULL) OR (one.expires_at <= statement_timestamp() AND one.meta -> 'expiring_claim' = to_jsonb(one.claims)) IS TRUE) AS is_expired
+                        FROM jobs_active AS one
+                        WHERE one.tenant_id = tenant AND one.job_name = job_name AND one.idempotency_key = idempotency_key
+                        LIMIT 1
+                    ) AS entry WHERE NOT entry.is_expired) AS holder),
+                    (SELECT period.job_id FROM (
+                        SELECT kept.job_id, kept.taken_at
+                        FROM job_keys AS kept
+                        WHERE kept.tenant_id = tenant
+                            AND kept.job_name = job_name
+                            AND kept.idempotency_key = idempotency_key
+                            AND kept.expires_at > statement_timestamp()
+                        LIMIT 1
+                    ) AS period WHERE (SELECT ended.status = 'completed' FROM jobs_completed AS ended WHERE ended.id = period.job_id AND ended.completed_at >= '-infinity' LIMIT 1))
+                ),
+                (SELECT former.job_id FROM (
+                    SELECT kept.job_id, kept.taken_at
+                    FROM job_keys AS kept
+                    WHERE kept.tenant_id = tenant
+                        AND kept.job_name = job_name
+                        AND kept.idempotency_key = idempotency_key
+                        AND kept.expires_at > statement_timestamp()
+                    LIMIT 1
+                ) AS former)
+            INTO holder_id, former_id;
+            IF holder_id IS NULL THEN
+                INSERT INTO job_keys AS kept (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
+                VALUES (tenant, job_name, idempotency_key, 0, statement_timestamp(), statement_timestamp() + declared.unique_for)
+                ON CONFLICT ON CONSTRAINT job_keys_pkey DO UPDATE
+                SET taken_at = excluded.taken_at, expires_at = excluded.expires_at
+                WHERE kept.expires_at <= statement_timestamp() OR kept.job_id = former_id;
+                CONTINUE WHEN NOT FOUND;
+            END IF;
+        ELSIF idempotency_key IS NOT NULL AND has_table_privilege('job_places'::text, 'SELECT') THEN
+            IF EXISTS (SELECT FROM job_places WHERE job_places.gate = ('key ' || tenant || '/'
+                || substr(encode(sha256(convert_to(job_name, 'UTF8') || decode('00', 'hex') || convert_to(idempotency_key, 'UTF8')), 'hex'), 1, 32))) THEN
+                holder_id := (
+                    SELECT coalesce(
+                        max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL AND coalesce(holder.idempotency_key, idempotency_key) = idempotency_key),
+                        max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL),
+                        max(holder.id)
+                    ) AS id
+                    FROM (
+                        SELECT indexed.id FROM (
+                            SELECT one.id, one.meta, ((one.expires_at IS NOT NULL AND one.expires_at <= statement_timestamp() AND one.started_at IS NULL) OR (one.expires_at <= statement_timestamp() AND one.meta -> 'expiring_claim' = to_jsonb(one.claims)) IS TRUE) AS is_expired
+                            FROM jobs_active AS one
+                            WHERE one.tenant_id = tenant AND one.job_name = job_name AND one.idempotency_key = idempotency_key
+                            LIMIT 1
+                        ) AS indexed
+                        UNION ALL
+                        SELECT one.job_id FROM job_places AS one WHERE one.gate = ('key ' || tenant || '/'
+                            || substr(encode(sha256(convert_to(job_name, 'UTF8') || decode('00', 'hex') || convert_to(idempotency_key, 'UTF8')), 'hex'), 1, 32))
+                    ) AS twin
+                    CROSS JOIN LATERAL (
+                        SELECT one.id, one.idempotency_key, one.held_by, one.meta
+                        FROM jobs_active AS one
+                        WHERE one.id = twin.id AND NOT ((one.expires_at IS NOT NULL AND one.expires_at <= statement_timestamp() AND one.started_at IS NULL) OR (one.expires_at <= statement_timestamp() AND one.meta -> 'expiring_claim' = to_jsonb(one.claims)) IS TRUE)
+                        LIMIT 1
+                    ) AS holder
+                    WHERE holder.idempotency_key = idempotency_key
+                        OR NOT coalesce(starts_with(holder.held_by, 'job ') OR starts_with(holder.held_by, 'batch '), false) AND holder.held_by IS DISTINCT FROM ('key ' || 'superseded')
+                    HAVING count(*) > 0
+                );
+            END IF;
+        END IF;
+        IF holder_id IS NULL AND is_provisional THEN
+            INSERT INTO jobs_active AS job (epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
+            job_name, queue_name, idempotency_key, group_key, payload, payload_version, meta)
+            VALUES ((SELECT jobs_epoch.last_value FROM jobs_epoch), tenant, statement_timestamp(), due,
+            CASE WHEN due > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
+            max_attempts, priority,
+            coalesce(
+                (
+                    SELECT extract(epoch FROM queue_config.priority_aging) * 1000
+                    FROM queue_config
+                    WHERE queue_config.queue_name = queue
+                ),
+                70368744177664
+            )::bigint,
+            job_name, queue, idempotency_key, group_key, arguments, payload_version, jsonb_build_object('provisional_attempts', true))
+            ON CONFLICT DO NOTHING
+            RETURNING job.id INTO job_id;
+        ELSIF holder_id IS NULL THEN
+            INSERT INTO jobs_active AS job (epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
+            job_name, queue_name, idempotency_key, group_key, payload, payload_version)
+            VALUES ((SELECT jobs_epoch.last_value FROM jobs_epoch), tenant, statement_timestamp(), due,
+            CASE WHEN due > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
+            max_attempts, priority,
+            coalesce(
+                (
+                    SELECT extract(epoch FROM queue_config.priority_aging) * 1000
+                    FROM queue_config
+                    WHERE queue_config.queue_name = queue
+                ),
+                70368744177664
+            )::bigint,
+            job_name, queue, idempotency_key, group_key, arguments, payload_version)
+            ON CONFLICT DO NOTHING
+            RETURNING job.id INTO job_id;
+        END IF;
+        IF job_id IS NOT NULL THEN
+            IF declared.unique_for IS NOT NULL THEN
+                UPDATE job_keys AS kept SET job_id = job_id
+                WHERE kept.tenant_id = tenant AND kept.job_name = job_name AND kept.idempotency_key = idempotency_key;
+            END IF;
+            IF group_key IS NOT NULL THEN
+                INSERT INTO job_places (gate, job_id) VALUES ('group ' || tenant || '/' || group_key, job_id);
+            END IF;
+            RETURN job_id;
+        END IF;
+        BEGIN
+            IF has_column_privilege('jobs_active'::text, 'claims', 'SELECT') THEN
+                UPDATE jobs_active AS job
+                SET idempotency_key = NULL,
+                    meta = coalesce(job.meta, '{}') || jsonb_build_object('expired_key', job.idempotency_key)
+                WHERE job.tenant_id = tenant
+                    AND job.job_name = pgjobs_enqueue.job_name
+                    AND job.idempotency_key = pgjobs_enqueue.idempotency_key AND ((job.expires_at IS NOT NULL AND job.expires_at <= statement_timestamp() AND job.started_at IS NULL) OR (job.expires_at <= statement_timestamp() AND job.meta -> 'expiring_claim' = to_jsonb(job.claims)) IS TRUE);
+            ELSE
+                UPDATE jobs_active AS job
+                SET idempotency_key = NULL,
+                    meta = coalesce(job.meta, '{}') || jsonb_build_object('expired_key', job.idempotency_key)
+                WHERE job.tenant_id = tenant
+                    AND job.job_name = pgjobs_enqueue.job_name
+                    AND job.idempotency_key = pgjobs_enqueue.idempotency_key AND (job.expires_at IS NOT NULL AND job.expires_at <= statement_timestamp() AND job.started_at IS NULL);
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+        SELECT job.id
+        INTO job_id
+        FROM jobs_active AS job
+        WHERE job.tenant_id = tenant
+            AND job.job_name = pgjobs_enqueue.job_name
+            AND job.idempotency_key = pgjobs_enqueue.idempotency_key;
+        job_id := coalesce(holder_id, job_id);
+        IF job_id IS NOT NULL THEN
+            BEGIN
+                INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
+                SELECT tenant, need.name, '{}#' || gen_random_uuid(), job.id,
+                    statement_timestamp(), statement_timestamp() + interval '1 year'
+                FROM jobs_active AS job
+                CROSS JOIN jsonb_array_elements_text(job.meta -> 'workflows') AS workflow (id)
+                CROSS JOIN concat('pgjobs: needed ', job.id, '/', workflow.id) AS need (name)
+                WHERE job.id = job_id
+                    AND NOT EXISTS (
+                        SELECT FROM job_keys AS kept
+                        WHERE kept.tenant_id = tenant AND kept.job_name = need.name AND starts_with(kept.idempotency_key, '{}#')
+                    );
+            EXCEPTION WHEN insufficient_privilege THEN
+                NULL;
+            END;
+            RETURN job_id;
+        END IF;
+    END LOOP;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION pgjobs_next_of_group(group_gate text) RETURNS TABLE (job_id bigint, place bigint)
 LANGUAGE sql STABLE AS $$
     SELECT job_places.job_id, job_places.place
