@@ -74,8 +74,8 @@ def test_a_batch_that_has_finished_meanwhile_gets_a_warning(operator, batch):
     assert "May import" in messages_of(response)[0]
 
 
-def test_a_cancelled_batch_says_so_until_it_is_retried(operator, batch):
-    factories.completed_job(batch_id=batch.id)
+def test_a_cancelled_batch_says_so_until_it_is_retried(operator, batch, part):
+    factories.completed_job(batch_id=batch.id, job_name=part.name)
     path = url("jobbatch", "change", batch.id)
     operator.post(page_of(batch), {"reason": "Wrong <file>."})
 
@@ -83,6 +83,7 @@ def test_a_cancelled_batch_says_so_until_it_is_retried(operator, batch):
 
     assert '<li class="pg-cancelled">' in page
     assert "1 of 4 jobs completed" in page
+    assert "pg-state pg-completed" not in page
     assert f"Cancelled by {operator.user.username}. Reason: Wrong &lt;file&gt;." in page
     assert ">cancelled<" in operator.get(url("jobbatch"), {"finished": ""}).text
     get_job(CompletedJob.objects.filter(status="cancelled").first().pk).redrive()

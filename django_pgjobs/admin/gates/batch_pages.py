@@ -174,7 +174,7 @@ class StepSummary:
             return "dead"
         if row.waiting:
             return "scheduled"
-        return "cancelled" if row.cancelled and not row.completed else "completed"
+        return "cancelled" if row.cancelled else "completed"
 
     @property
     def text(self) -> str:

@@ -79,6 +79,7 @@ class ScheduleSummary:
 
     Attributes:
         when: the cron expression in words.
+        due_at: the next scheduled time, if it is known.
         is_late: whether the schedule is overdue.
         further: the scheduled times after the next one.
         pause: the audit entry that says who paused it and why.
@@ -87,6 +88,7 @@ class ScheduleSummary:
 
     schedule: CronSchedule
     when: str
+    due_at: datetime | None
     is_late: bool
     further: str
     last: Run | None
@@ -162,15 +164,16 @@ def _summarize_schedule(
     schedule: CronSchedule, runs: Sequence[RunRow], pauses: Mapping[tuple[str, int], AuditEntry]
 ) -> ScheduleSummary:
     is_firing = is_active(schedule)
-    due_at: datetime | None = schedule.next_run_at
-    is_late = False
-    further = ""
-    if is_firing and due_at is not None:
-        is_late = due_at < timezone.now() - LATE_AFTER
-        further = _format_further_times(schedule, due_at)
+    due_at: datetime | None = schedule.next_run_at if is_firing else None
+    is_late = due_at is not None and due_at < timezone.now() - LATE_AFTER
+    if due_at is not None and not is_late and due_at <= timezone.now():
+        # After an edit, the row has the time of the edit until maintenance has checked it.
+        due_at = next(iter(_list_times(schedule, 1, due_at - timedelta.resolution)), None)
+    further = "" if due_at is None else _format_further_times(schedule, due_at)
     return ScheduleSummary(
         schedule,
         when=describe_cron(schedule.cron_expression),
+        due_at=due_at,
         is_late=is_late,
         further=further,
         last=Run(runs[0], _run_label(runs[0])) if runs else None,
@@ -180,15 +183,18 @@ def _summarize_schedule(
     )
 
 
+def _list_times(schedule: CronSchedule, count: int, after: datetime) -> list[datetime]:
+    """Return the next scheduled times in the current time zone, or none if it is invalid."""
+    try:
+        # Without USE_TZ, the datetime is naive.
+        return [local_time(slot.at) for slot in list_upcoming(schedule, count, after.astimezone())]
+    except InvalidSchedule:
+        return []
+
+
 def _format_further_times(schedule: CronSchedule, due_at: datetime) -> str:
     """Format the times after the next one: as times within 12 hours of it, otherwise as dates."""
-    # Without USE_TZ, the datetime is naive.
-    due_at = due_at.astimezone()
-    try:
-        slots = list_upcoming(schedule, _FURTHER_TIMES, due_at)
-    except InvalidSchedule:
-        return ""
-    times = [local_time(slot.at) for slot in slots]
+    times = _list_times(schedule, _FURTHER_TIMES, due_at)
     near = local_time(due_at) + timedelta(hours=12)
     pattern = "D j M" if all(time.year == local_time().year for time in times) else "D j M Y"
     return ", ".join(date_format(time, "H:i" if time < near else pattern) for time in times)

@@ -34,6 +34,18 @@ def upcoming(schedule):
 
 
 @pytest.mark.parametrize("use_tz", [True, False])
+def test_the_list_shows_the_next_run_right_after_an_edit(operator, settings, use_tz):
+    settings.USE_TZ, settings.TIME_ZONE = use_tz, "UTC"
+
+    edit(operator, add(operator), start_at="2100-01-01 02:30")
+    page = operator.get(url("cronschedule"))
+
+    (line,) = page.context["schedules"]
+    assert line.due_at == datetime(2100, 1, 1, 1, 30, tzinfo=UTC)
+    assert "1 Jan 2100" in page.text
+
+
+@pytest.mark.parametrize("use_tz", [True, False])
 def test_the_dates_are_read_in_the_zone_of_the_schedule(operator, settings, use_tz):
     settings.USE_TZ, settings.TIME_ZONE = use_tz, "UTC"
 
