@@ -114,7 +114,8 @@ def test_the_list_of_queues_has_declared_configured_and_used_ones(viewer, client
 def test_a_pause_lasts_until_it_is_resumed_unless_the_user_chooses_a_time(operator):
     page = operator.get(url("queueconfig", "pause"), {"queue": "email"})
 
-    assert re.findall(r'name="until" value="(\w+)" checked', page.text) == ["open"]
+    until = page.context["form"]["until"]
+    assert (until.value(), until.field.required) == (None, False)
 
 
 def test_the_rate_of_a_tenant_covers_only_the_time_since_it_became_busy(operator):

@@ -189,6 +189,5 @@ def test_the_actions_do_not_reach_the_jobs_of_other_tenants(operator, settings):
     settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
 
     for action in ("act-send", "act-redrive-from"):
-        assert (
-            operator.post(url("activejob", action, waiting.id), {"step": "a"}).status_code == 404
-        )
+        response = operator.post(url("activejob", action, waiting.id), {"step": "a"}, follow=True)
+        assert f"{waiting.id} no longer exists" in response.text
