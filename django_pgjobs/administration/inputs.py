@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 from ..exceptions import OperationError
@@ -52,6 +53,13 @@ def read_time(value: datetime | str | None) -> datetime | None:
         _read(parse_datetime, value) if isinstance(value, str) else from_project_time(value)
     )
     return instant
+
+
+def read_pause_end(value: datetime | str | None) -> datetime | None:
+    """Like ``read_time``, but a bare duration such as "2h" is in the future."""
+    if isinstance(value, str):
+        return _read(partial(parse_datetime, direction="future"), value)
+    return read_time(value)
 
 
 def read_duration(value: object) -> timedelta:

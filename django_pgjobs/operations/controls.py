@@ -12,7 +12,7 @@ from ..administration import operations
 from ..administration.access.actors import Actor
 from ..administration.inputs import (
     read_id,
-    read_time,
+    read_pause_end,
 )
 from ..administration.operations import (
     breakers,
@@ -41,7 +41,7 @@ def pause(
 
     Returns False if it was already paused. Nothing changes then, including ``until``.
     """
-    return operations.pause(user, queue, reason=reason, until=read_time(until))
+    return operations.pause(user, queue, reason=reason, until=read_pause_end(until))
 
 
 def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
@@ -57,7 +57,7 @@ def pause_job(
     user: Actor = None,
 ) -> bool:
     """Stop starting the jobs with one name, in all queues. Return False if it was paused."""
-    return operations.pause_job(user, job, reason=reason, until=read_time(until))
+    return operations.pause_job(user, job, reason=reason, until=read_pause_end(until))
 
 
 def resume_job(job: Job[..., Any] | Task | str, *, reason: str = "", user: Actor = None) -> bool:

@@ -6,7 +6,7 @@ from datetime import datetime
 from types import EllipsisType
 
 from ..administration.access.actors import Actor, require
-from ..administration.inputs import read_duration, read_time
+from ..administration.inputs import read_duration, read_pause_end
 from ..administration.operations import tenant_caps, tenant_erasure, tenant_offboarding
 from ..administration.operations.erasure import ERASE_JOB, Erasure
 from ..administration.operations.tenant_offboarding import Offboarding
@@ -22,7 +22,7 @@ def pause_tenant(
 
     A second pause can extend the first, but never shortens it. Returns False if nothing changed.
     """
-    return tenant_caps.pause_tenant(user, tenant, reason=reason, until=read_time(until))
+    return tenant_caps.pause_tenant(user, tenant, reason=reason, until=read_pause_end(until))
 
 
 def resume_tenant(tenant: Tenant, *, reason: str = "", user: Actor = None) -> bool:
