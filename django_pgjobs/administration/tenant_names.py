@@ -13,15 +13,16 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
 from time import monotonic
 from typing import Any, Final, TypeVar
+from uuid import UUID
 
-from django.db import connections, transaction
+from django.db import DatabaseError, connections, transaction
 from django.utils.text import Truncator
 
 from ..conf import get_connection, get_settings, get_shards
 from ..definitions.tenancy.model import find_keys, find_name_source, is_hashed, is_model, read_keys
 from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
-from ..parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant
+from ..parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant, with_stored_key
 from ..shards import ask_each
 from ..store.outages import close_if_broken
 
@@ -88,10 +89,39 @@ def parse_id_or_name(text: str, among: Collection[int] | None = None) -> int:
     ]
     if len(matches) > 1:
         problem = gettext_noop("Several tenants are named %(value)s. Use one of the ids %(ids)s.")
-        raise AmbiguousName(problem, text, ids=matches[:10])
+        raise AmbiguousName(problem, text, ids=_format_ids(matches[:10]))
     if not matches:
         raise ParseError(gettext_noop("No tenant is named %(value)s. Use its id or UUID."), text)
     return matches[0]
+
+
+def _format_ids(ids: list[int]) -> str:
+    """List tenants as a person can type them: by UUID if that is known, and otherwise by id."""
+
+    def read(source: Any) -> dict[int, Any]:
+        if is_model(source):
+            return find_keys(source, ids, now=monotonic())
+        return read_stored_uuids(ids, get_connection().alias)
+
+    keys = _ask_project(read) or {}
+    return ", ".join(str(keys[pk] if isinstance(keys.get(pk), UUID) else pk) for pk in ids)
+
+
+def read_stored_uuids(ids: Iterable[int], alias: str) -> dict[int, UUID]:
+    """Return the UUIDs that a shard's jobs and schedules have. It works before ``migrate``."""
+    from ..store.monitoring.tenant_keys import search_tenant_keys  # noqa: PLC0415
+
+    hashed = sorted(set(filter(may_be_hash, ids)))
+    if not hashed:
+        return {}
+    try:
+        with transaction.atomic(using=alias):
+            rows = search_tenant_keys(connections[alias], hashed, most=SEARCHED_AT_MOST)
+    except DatabaseError:
+        return {}
+    tenants = (with_stored_key(row.tenant_id, row.stored) for row in rows)
+    keys = ((int(tenant), getattr(tenant, "key", None)) for tenant in tenants)
+    return {tenant: key for tenant, key in keys if isinstance(key, UUID)}
 
 
 def _list_tenant_ids() -> set[int]:

@@ -216,12 +216,14 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def _report_dry_run(self, batches: Batches, total: int, options: dict[str, Any]) -> None:
         skips, notes = map(list, self.forecast(batches, options))
+        data: dict[str, Any] = {"matching": total} | self.summarize_skips(skips)
+        refused = dict(data.get("refused", ()))
         lines = [
             f"would {self.verb}: {max(0, total - len(skips))}",
-            *list_reasons("would refuse", skips),
+            *list_reasons("would refuse", refused.items()),
+            *list_reasons("would skip", (skip for skip in skips if skip[0] not in refused)),
             *list_reasons("note", notes),
         ]
-        data: dict[str, Any] = {"matching": total} | self.summarize_skips(skips)
         if notes:
             data["notes"] = notes
         self.write(data, lines, options)

@@ -17,6 +17,7 @@ from django.utils.functional import SimpleLazyObject
 
 from django_pgjobs import ScheduleOptions, monitoring, operations, tenant_number
 from django_pgjobs.administration import tenant_names
+from django_pgjobs.checks import check_stored_schedules
 from django_pgjobs.conf import get_settings, get_shards
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
@@ -152,7 +153,7 @@ def test_a_name_must_be_whole_and_unique_and_a_number_is_an_id(jobs):
     assert "Tea Shop" in listed(str(TEA_ID))
     with pytest.raises(CommandError, match="'Tea'"):
         listed("Tea")
-    with pytest.raises(CommandError, match=str(VINYL_ID)):
+    with pytest.raises(CommandError, match=str(VINYL.pk)):
         listed("Vinyl")
 
 
@@ -259,8 +260,23 @@ def test_a_name_may_contain_a_comma(jobs):
     assert "Tea Shop" in listed(f"{TEA.pk},7")
     assert "Tea Shop" in listed("Tea Shop, 7")
     Organization.objects.create(pk=UUID(int=4), name="Globex, Inc.")
-    with pytest.raises(CommandError, match="Several tenants"):
+    with pytest.raises(CommandError, match="Several tenants") as refused:
         listed("Globex, Inc.")
+    assert all(str(key) in str(refused.value) for key in (VINYL.pk, UUID(int=4)))
+
+
+def test_a_warning_about_a_schedule_has_its_tenants_uuid_but_no_string_key(declare):
+    @declare
+    def report(pages=1): ...
+
+    for tenant in (TEA.pk, "ann@example.com"):
+        operations.put_schedule(report, name="monthly", cron="@monthly", tenant=tenant)
+    CronSchedule.objects.update(payload={"removed": 1})
+
+    (warning,) = check_stored_schedules(databases=["default"])
+
+    assert f"of tenant {TEA.pk}" in warning.msg
+    assert f"of tenant {tenant_number('ann@example.com')}" in warning.msg
 
 
 def test_a_name_that_ends_with_a_period_gets_no_second_one(jobs):

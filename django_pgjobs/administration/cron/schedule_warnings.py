@@ -24,6 +24,7 @@ from ...exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule,
 from ...models import CronSchedule
 from ...parsing.suggestions import nearest
 from ...translation import gettext as _
+from ..tenant_names import read_stored_uuids
 from .duplicates import ScheduledWork, list_declared
 
 #: The columns to read. Every release's table must have them, because migrate runs these checks
@@ -77,7 +78,7 @@ def find_warnings(alias: str) -> Iterator[tuple[str, str]]:
         yield from _with_subject(group, find_mistakes(expression))
     for name, group in by_job.items():
         if definition := registry.load(name):
-            yield from _find_misfits(definition, group)
+            yield from _find_misfits(definition, group, alias)
     for name, group in by_job.items():
         yield from _find_duplicates(name, group, paused)
 
@@ -98,7 +99,7 @@ def _with_subject(rows: list[CronSchedule], warnings: list[str]) -> list[tuple[s
 
 
 def _find_misfits(
-    definition: JobDefinition, rows: list[CronSchedule]
+    definition: JobDefinition, rows: list[CronSchedule], alias: str
 ) -> Iterator[tuple[str, str]]:
     """Yield a warning for each way in which the arguments of a job's schedules don't fit it."""
     takes_objects = any(
@@ -117,12 +118,19 @@ def _find_misfits(
     )
     for problem, group in misfits.items():
         # Only the user can repair them, so name each.
-        affected = _("Affected schedules: %(names)s") % {"names": ", ".join(map(_label, group))}
+        affected = _("Affected schedules: %(names)s") % {"names": _list_names(group, alias)}
         yield from _with_subject(group, [f"{text} {problem}\n\t{affected}"])
 
 
-def _label(row: CronSchedule) -> str:
-    return f"{row.name!r} of tenant {row.tenant_id}" if row.tenant_id else repr(row.name)
+def _list_names(rows: list[CronSchedule], alias: str) -> str:
+    # Not the tenants' names: before migrate, the project's table may not fit its model.
+    uuids = read_stored_uuids((row.tenant_id for row in rows), alias)
+    return ", ".join(
+        f"{row.name!r} of tenant {uuids.get(row.tenant_id, row.tenant_id)}"
+        if row.tenant_id
+        else repr(row.name)
+        for row in rows
+    )
 
 
 def _argument_data(row: CronSchedule) -> Hashable:

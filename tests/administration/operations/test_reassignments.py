@@ -44,6 +44,20 @@ def test_a_moved_job_knows_its_new_tenant(declare):
     assert set(entry.tenants) == {7, tenant_number("old"), tenant_number(ACME)}
 
 
+def test_a_dry_run_tells_skipped_jobs_from_refused_ones(declare):
+    @declare(tenant_by="merchant")
+    def bill(merchant): ...
+
+    skipped, refused = bill.enqueue(None), noop.enqueue()
+
+    text = run("pgjobs_move", skipped.id, refused.id, "--to-tenant-by", "--dry-run")
+
+    assert [line.partition(".")[0] for line in text.splitlines()[1:]] == [
+        f"would refuse: 1 ({refused.id})",
+        f"would skip: 1 ({skipped.id})",
+    ]
+
+
 def test_its_attempts_follow_it_and_its_own_data_stays():
     job = factories.failed_job(tenant_id=3, meta={"data": {"note": "key 3/a"}})
 
