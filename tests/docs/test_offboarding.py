@@ -57,6 +57,13 @@ def test_what_a_running_job_adds_does_not_outlive_its_tenant(offboard, configure
     assert list(Group.objects.all()) == [staying]
 
 
+def test_a_merchant_who_never_had_a_job_is_deleted(offboard):
+    offboard(Group.objects.create(name="leaving"))
+    run_jobs()
+
+    assert not Group.objects.exists()
+
+
 def test_a_deleted_tenant_is_offboarded_by_its_old_id(offboard):
     factories.CronScheduleFactory(name="digest", tenant_id=7)
     waiting = noop.using(tenant=7, delay="1d").enqueue()

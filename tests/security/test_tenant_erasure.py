@@ -12,12 +12,14 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import Breaker, Limit, enqueue_batch, enqueue_many, tenant_number
+from django_pgjobs import operations as ops
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.operations import force_stop
 from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.administration.operations.tenant_erasure import erase_tenant
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule, JobBatch
+from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule, JobBatch, TenantConfig
+from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.schema.job_data import DATA_LOCATIONS
 from django_pgjobs.signals import jobs_cancelled
 from django_pgjobs.states import SETTLE
@@ -103,6 +105,100 @@ def test_no_table_keeps_anything_and_no_other_tenant_loses_anything(settings, de
     assert of_other <= read_tables()
     # Celery still has to learn that the chord's member was cancelled.
     assert ActiveJob.objects.filter(tenant_id=ACME_ID).get().job_name == SETTLE
+
+
+def test_an_operators_changes_to_the_tenants_key_are_erased(declare):
+    @declare(tenant_by="customer", limits=Limit("cust", per_hour=100, by="customer"))
+    def extract(customer: UUID): ...
+
+    other = UUID(int=7)
+    for tenant in (ACME, other):
+        extract.enqueue(tenant)
+        ops.change_limit("cust", key=tenant, per_period=50)
+    ops.offboard_tenant(ACME)
+
+    assert ops.erase_tenant(ACME).entries == 1
+
+    assert tables_with(str(ACME)) == set()
+    assert str(other) in LimitOverride.objects.get().gate
+    assert AuditEntry.objects.filter(subject__contains=str(other)).exists()
+
+
+class TestHooks:
+    @pytest.fixture
+    def mailed(self):
+        return []
+
+    @pytest.fixture
+    def work(self, declare, mailed):
+        @declare
+        def mail(number):
+            mailed.append(number)
+
+        @declare(on_failure=mail)
+        def work(number): ...
+
+        # A worker stores the hooks.
+        work.enqueue(0)
+        run_jobs()
+        return work
+
+    @pytest.mark.django_db(transaction=True)
+    def test_a_worker_starts_only_other_tenants_jobs_meanwhile(self, work, mailed):
+        work.using(tenant=7).enqueue(7)
+        other = noop.using(tenant=8).enqueue()
+
+        def run_worker(**kwargs):
+            run_jobs()
+
+        jobs_cancelled.connect(run_worker)
+        try:
+            erase_tenant(None, 7)
+        finally:
+            jobs_cancelled.disconnect(run_worker)
+
+        assert (mailed, other.status) == ([], "completed")
+        assert not TenantConfig.objects.get().is_paused
+
+    def test_the_pause_lasts_until_the_erasure_is_complete(self, work, mailed):
+        ops.change_tenant(7, cap=5)
+        job = factories.running_job(tenant_id=7, job_name=work.name, payload={"number": 7})
+
+        erase_tenant(None, 7)
+        force_stop(None, job.pk)
+        run_jobs()
+        erase_tenant(None, 7)
+
+        assert (mailed, TenantConfig.objects.get().max_concurrent_jobs) == ([], 5)
+
+    def test_a_dry_run_counts_the_same_jobs(self, work):
+        failed, _waiting = [work.using(tenant=7).enqueue(number) for number in (1, 2)]
+        ops.cancel(failed)
+
+        assert answer("pgjobs_erase", "--tenant=7", "--dry-run") == {"matching": 3}
+        assert erase_tenant(None, 7).jobs == 3
+
+
+@pytest.mark.parametrize("until", [None, "2h"])
+def test_an_operators_pause_outlasts_the_erasure(until):
+    noop.using(tenant=7).enqueue()
+    ops.pause_tenant(7, until=until)
+    before = TenantConfig.objects.values("max_concurrent_jobs", "paused_until").get()
+
+    erase_tenant(None, 7)
+
+    assert TenantConfig.objects.filter(**before).exists()
+
+
+def test_a_job_cannot_erase_its_own_tenant(declare):
+    @declare(max_attempts=1)
+    def leave():
+        ops.erase_tenant(7)
+
+    leave.using(tenant=7).enqueue()
+
+    with pytest.raises(OperationError, match="tenant=0"):
+        run_jobs()
 
 
 def test_a_batch_keeps_its_name_if_another_tenant_uses_it():

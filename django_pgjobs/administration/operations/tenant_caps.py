@@ -51,7 +51,7 @@ def pause_tenant(
     check_until(until)
 
     def pause() -> bool:
-        with _editing(actor, tenant_id) as config:
+        with editing_settings(actor, tenant_id) as config:
             if config.is_paused and not _ends_before(config.paused_until, until):
                 return False
             config.max_concurrent_jobs = 0
@@ -104,7 +104,7 @@ def change_tenant(
         values["quota_weight"] = weight or get_settings().default_quota_weight
 
     def change() -> None:
-        with _editing(actor, tenant_id) as config:
+        with editing_settings(actor, tenant_id) as config:
             TenantConfig.objects.filter(pk=tenant_id).update(**config.columns_for(values))
             details = {name: str(value) for name, value in values.items()}
             record_for_tenant(actor, "change tenant", tenant_id, reason, details)
@@ -141,7 +141,7 @@ def is_on_shard(tenant_id: int) -> bool:
 
 
 @contextmanager
-def _editing(actor: Actor, tenant_id: int) -> Iterator[TenantConfig]:
+def editing_settings(actor: Actor, tenant_id: int) -> Iterator[TenantConfig]:
     """Lock a tenant's settings in a transaction, after adding them if it has none."""
     with transaction.atomic(using=get_connection().alias):
         while (config := lock_settings(tenant_id)) is None:

@@ -10,15 +10,14 @@ from dataclasses import dataclass
 from datetime import timedelta
 from itertools import count
 from time import monotonic, sleep
-from typing import Final
+from typing import Final, NamedTuple
 
 from django.db import connections, transaction
 from django.db.models import Exists, OuterRef
 
 from ...conf import get_connection, get_shards
-from ...definitions.attempts.context import running_job
 from ...exceptions import OperationError
-from ...models import ActiveJob, CronSchedule, Quota
+from ...models import ActiveJob, AuditEntry, CronSchedule, Quota, TenantConfig
 from ...models.internal import JobDependency
 from ...parsing.tenants import Tenant
 from ...shards import ask_each, on_shard
@@ -36,6 +35,7 @@ from .reasons import check_reason
 from .schedules import DELETE_SCHEDULE, delete_schedule
 from .selection import BATCH, batched
 from .tenant_caps import ADD_TENANT, CHANGE_TENANT, lock_settings, pause_tenant, record_for_tenant
+from .tenant_erasure import has_data, refuse_own_tenant
 
 OFFBOARD_PERMISSIONS: Final = (
     CHANGE_TENANT,
@@ -52,6 +52,13 @@ TIMEOUT: Final = timedelta(minutes=1)
 #: Seconds between passes while it waits.
 _RETRY_AFTER: Final = 0.5
 
+_ACTION: Final = "offboard tenant"
+
+
+class _Job(NamedTuple):
+    is_stopping: bool
+    is_hook: bool
+
 
 @dataclass(frozen=True, slots=True)
 class Offboarding:
@@ -59,7 +66,7 @@ class Offboarding:
 
     Attributes:
         schedules: the names of the deleted schedules.
-        cancelled: the ids of the cancelled jobs, and of the hooks that their ends enqueued.
+        cancelled: the ids of the cancelled jobs, without the hooks that their ends enqueued.
         remaining: the ids of the jobs that hadn't ended by the timeout. If there are any, the
             tenant is still paused and has its settings. Offboard it again later.
     """
@@ -82,8 +89,8 @@ def offboard_tenant(
 
     Raises:
         PermissionRequired: the actor lacks one of ``OFFBOARD_PERMISSIONS``.
-        OperationError: the tenant is 0, is that of the calling job, has a schedule in code, or
-            is being moved to another shard.
+        OperationError: the tenant is 0, is that of the calling job, has a schedule in code, is
+            being moved to another shard, or has nothing stored.
     """
     for permission in OFFBOARD_PERMISSIONS:
         require(actor, permission)
@@ -104,11 +111,7 @@ def offboard_tenant(
 def _refuse_unsuitable(actor: Actor, tenant_id: int) -> None:
     if tenant_id == 0:
         raise OperationError("Tenant 0 stands for all jobs without a tenant. Name a real one.")
-    if (caller := running_job()) is not None and caller.tenant_id == tenant_id:
-        raise OperationError(
-            f"This job belongs to tenant {tenant_id}, so it would cancel itself. "
-            "Enqueue it with using(tenant=0)."
-        )
+    refuse_own_tenant(tenant_id)
 
     def check_shard() -> None:
         require_all_rows()
@@ -122,6 +125,22 @@ def _refuse_unsuitable(actor: Actor, tenant_id: int) -> None:
             require(actor, CHANGE_LIMIT)
 
     read_all_shards(check_shard)
+    if not any(read_all_shards(lambda: _is_known(tenant_id)).values()):
+        raise OperationError(
+            f"Nothing is stored for tenant {tenant_id}, so nothing was offboarded. Compare it "
+            "with the tenant of one of its jobs. Digits are read as an id, not as a name."
+        )
+
+
+def _is_known(tenant_id: int) -> bool:
+    """Return whether this shard has anything of a tenant, or has offboarded it before."""
+    rows = (
+        TenantConfig.objects.filter(pk=tenant_id),
+        Quota.objects.filter(tenant_id=tenant_id),
+        overrides_of_tenant(tenant_id, get_connection().alias),
+        AuditEntry.objects.filter(act=_ACTION, subject=str(tenant_id)),
+    )
+    return any(table.exists() for table in rows) or has_data(tenant_id)
 
 
 def _empty(
@@ -133,7 +152,8 @@ def _empty(
     deadline = monotonic() + (timeout.total_seconds() if may_wait else 0)
     schedules: list[str] = []
     cancelled: set[JobId] = set()
-    jobs: dict[JobId, bool] = {}
+    reported: set[JobId] = set()
+    jobs: dict[JobId, _Job] = {}
     for passes in count():
         # A job that is still running may write a schedule, so each pass looks for them.
         for name in _find_schedules(tenant_id):
@@ -143,7 +163,9 @@ def _empty(
         # The second pass cancels the hooks of the first, so it runs even after the deadline.
         if not jobs or (passes >= 2 and monotonic() >= deadline):  # noqa: PLR2004
             break
-        to_cancel = sorted(job_id for job_id, is_stopping in jobs.items() if not is_stopping)
+        # A dry run can't see the hooks that the cancellations enqueue, so they aren't reported.
+        reported.update(job_id for job_id, job in jobs.items() if passes == 0 or not job.is_hook)
+        to_cancel = sorted(job_id for job_id, job in jobs.items() if not job.is_stopping)
         cancelled_before = len(cancelled)
         for ids in batched(to_cancel, BATCH):
             result = cancel(actor, ids, reason=reason)
@@ -151,7 +173,7 @@ def _empty(
             note_progress("Jobs cancelled", len(cancelled))
         if len(cancelled) == cancelled_before:
             sleep(min(_RETRY_AFTER, max(0, deadline - monotonic())))
-    return Offboarding(schedules, sorted(cancelled - jobs.keys()), sorted(jobs))
+    return Offboarding(schedules, sorted((cancelled & reported) - jobs.keys()), sorted(jobs))
 
 
 def _find_schedules(tenant_id: int) -> list[str]:
@@ -162,25 +184,25 @@ def _find_schedules(tenant_id: int) -> list[str]:
     return sorted({name for names in read_all_shards(read).values() for name in names})
 
 
-def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, bool]:
-    """Return the jobs that must end, and whether each was already asked to stop.
+def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, _Job]:
+    """Return the jobs that must end.
 
     It is one statement per shard, so it can't miss both a job that ends and what that enqueued.
     """
 
-    def read() -> list[tuple[int, bool]]:
+    def read() -> dict[JobId, _Job]:
         # The hooks of Celery tasks only keep the books. Without them, a chord would wait forever.
         jobs = ActiveJob.objects.filter(tenant_id=tenant_id).exclude(job_name=SETTLE)
+        # Only the dependency of a hook is written with its parent's outcome.
+        failures = JobDependency.objects.filter(is_batch=False, wants="failure")
+        is_hook = Exists(failures.filter(job_id=OuterRef("pk"), status__isnull=False))
         if run_hooks:
-            # Only the dependency of a hook is written with its parent's outcome.
-            failures = JobDependency.objects.filter(is_batch=False, wants="failure")
-            is_hook = Exists(failures.filter(job_id=OuterRef("pk"), status__isnull=False))
             jobs = jobs.exclude(is_hook)
-        rows = jobs.values_list("pk", "cancel_requested")
-        return [(JobId(job_id), is_stopping) for job_id, is_stopping in rows]
+        rows = jobs.values_list("pk", "cancel_requested", is_hook)
+        return {JobId(job_id): _Job(*facts) for job_id, *facts in rows}
 
     shards = read_all_shards(read).values()
-    return {JobId(pk): is_stopping for jobs in shards for pk, is_stopping in jobs}
+    return {job_id: job for jobs in shards for job_id, job in jobs.items()}
 
 
 def _delete_settings(actor: Actor, tenant_id: int, reason: str) -> None:
@@ -190,4 +212,4 @@ def _delete_settings(actor: Actor, tenant_id: int, reason: str) -> None:
         overrides_of_tenant(tenant_id, alias).delete()
         if config := lock_settings(tenant_id):
             config.delete(using=alias)
-            record_for_tenant(actor, "offboard tenant", tenant_id, reason, {})
+            record_for_tenant(actor, _ACTION, tenant_id, reason, {})

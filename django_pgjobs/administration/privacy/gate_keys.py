@@ -12,7 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from django.db.models import QuerySet, TextField
 from django.db.models.functions import Cast
@@ -33,10 +33,8 @@ from .erased_tasks import find_erasable_hooks
 from .erasure_search import Search
 from .paging import page_keys
 from .task_search import PAGE_SIZE
-from .tenant_traces import KEY_TABLES
+from .tenant_traces import ACTIONS_WITH_KEYS, KEY_TABLES
 from .texts import EMAIL_ADDRESS
-
-_ACTIONS_WITH_KEYS: Final = r" (limit|breaker)$"
 
 
 class _Job(NamedTuple):
@@ -168,7 +166,7 @@ def _read_keys() -> dict[str, list[_Place]]:
     locations = map(location_for_table, KEY_TABLES)
     sources = [(place.model.objects.all(), place.columns[0], False) for place in locations]
     sources.append((Breaker.objects.filter(state="open", retry_at=None), "name", True))
-    sources.append((AuditEntry.objects.filter(act__regex=_ACTIONS_WITH_KEYS), "subject", True))
+    sources.append((AuditEntry.objects.filter(act__regex=ACTIONS_WITH_KEYS), "subject", True))
     if may_override_keys(get_connection()):
         sources.append((LimitOverride.objects.all(), "gate", True))
     places = defaultdict[str, list[_Place]](list)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
-from django.db.models import Exists, OuterRef
+from django.db.models import Exists, OuterRef, Q
 
 from ...conf import get_connection
 from ...definitions.gates.keys import split_key
@@ -28,13 +28,19 @@ KEY_TABLES: Final = ("limit_uses", "breakers", "outcome_counts", "pgjobs_gate_ch
 #: The audit log's actions whose subject is a schedule's name, or a limit's key.
 _ACTIONS_WITH_DATA: Final = r" (schedule|limit)$"
 
+#: The audit log's actions whose subject may be a key of a limit or a circuit breaker.
+ACTIONS_WITH_KEYS: Final = r" (limit|breaker)$"
+
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)+"')
 
 
 def erase_entries(tenant_id: int) -> int:
-    """Clear the audit log's entries about a tenant's schedules and limits, and count them."""
-    entries = AuditEntry.objects.filter(tenants__within=[tenant_id], act__regex=_ACTIONS_WITH_DATA)
-    return entries.exclude(subject="").update(subject="", reason="", details={"erased": True})
+    """Clear the audit log's entries about a tenant's schedules, limits and keys; count them."""
+    keyed = AuditEntry.objects.filter(act__regex=ACTIONS_WITH_KEYS).values_list("pk", "subject")
+    ids = [pk for pk, subject in keyed if _is_key_of(tenant_id, subject)]
+    is_own = Q(pk__in=ids) | Q(tenants__within=[tenant_id], act__regex=_ACTIONS_WITH_DATA)
+    entries = AuditEntry.objects.filter(is_own).exclude(subject="")
+    return entries.update(subject="", reason="", details={"erased": True})
 
 
 def erase_copies(tenant_id: int, ids: list[JobId]) -> None:

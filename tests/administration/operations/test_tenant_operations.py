@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from uuid import UUID
 
 import pytest
@@ -94,6 +94,19 @@ class TestPause:
         ops.pause_tenant(7)
 
         assert TenantConfig.objects.get().quota_weight == 50
+
+
+@pytest.mark.parametrize(
+    ("pause", "subject"), [(ops.pause_tenant, 7), (ops.pause, "email"), (ops.pause_job, noop)]
+)
+def test_a_bare_duration_ends_any_pause_in_the_future(pause, subject):
+    with pytest.raises(OperationError, match="in the past"):
+        pause(subject, until="2h ago")
+
+    assert pause(subject, until="2h")
+
+    end = datetime.fromisoformat(AuditEntry.objects.get().details["until"])
+    assert round((end - factories.server_now()) / HOUR) == 2
 
 
 @pytest.mark.parametrize(
@@ -206,6 +219,35 @@ class TestOffboarding:
         for model in (ActiveJob, CronSchedule, Quota, TenantConfig):
             assert list(model.objects.values_list("tenant_id", flat=True)) == [70]
         assert LimitOverride.objects.get().gate.endswith("70")
+
+    def test_a_dry_run_reports_the_same_jobs(self, work):
+        job, _mailed = work
+        failed, waiting = [job.using(tenant=7).enqueue(number) for number in (1, 2)]
+        ops.cancel(failed)
+        earlier_hook = ActiveJob.objects.exclude(pk=waiting.id).get()
+
+        results = [ops.offboard_tenant(7, dry_run=dry_run).cancelled for dry_run in (True, False)]
+
+        assert results == [[waiting.id, earlier_hook.pk]] * 2
+        assert not ActiveJob.objects.exists()
+
+    @pytest.mark.parametrize("options", [[], ["--dry-run"]])
+    def test_a_tenant_with_nothing_stored_is_refused(self, options):
+        factories.pending_job(tenant_id=8)
+
+        with pytest.raises(CommandError, match="Nothing is stored"):
+            run("pgjobs_tenant", str(ACME), "--offboard", *options)
+
+        assert not AuditEntry.objects.exists()
+
+    def test_a_tenant_that_has_left_can_be_offboarded_again(self):
+        ops.change_tenant(7, cap=5)
+        factories.completed_job(tenant_id=8)
+
+        for tenant in (7, 7, 8):
+            assert ops.offboard_tenant(tenant).remaining == []
+
+        assert caps() == {}
 
     def test_hooks_run_if_asked(self, work):
         job, mailed = work
