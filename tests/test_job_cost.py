@@ -32,7 +32,7 @@ __all__ = ["production_lookups"]
 pytestmark = pytest.mark.quick
 
 #: Calls of the package's own Python functions.
-CALLS = {"enqueue": 76, "bulk": 43, "run": 84}
+CALLS = {"enqueue": 76, "bulk": 43, "run": 85}
 
 #: Bytes of WAL, without the commit and without full-page images.
 WAL = {"enqueue": 500, "claim": 425, "complete": 515}

@@ -20,9 +20,12 @@ def describe_locale() -> dict[str, Any]:
     language = translation.get_language() if settings.USE_I18N else None
     if language is not None and language != settings.LANGUAGE_CODE:
         entries[LANGUAGE] = language
-    zone = _describe_zone(timezone.get_current_timezone())
-    if zone is not None and zone != settings.TIME_ZONE:
-        entries[ACTIVE_ZONE] = zone
+    zone = timezone.get_current_timezone()
+    name = "UTC" if zone is UTC else getattr(zone, "key", None)
+    if name is not None and name != settings.TIME_ZONE:
+        entries[ACTIVE_ZONE] = name
+    elif name is None and isinstance(zone, fixed_offset):
+        entries[ACTIVE_ZONE] = [zone.utcoffset(None).total_seconds(), zone.tzname(None)]
     return entries
 
 
@@ -42,16 +45,8 @@ def activate_locale(meta: str) -> None:
         timezone.activate(_read_zone(zone))
 
 
-def _describe_zone(zone: tzinfo) -> str | list[Any] | None:
-    """Return a zone's IANA name, or the seconds and the label of a fixed offset."""
-    if zone is UTC:
-        return "UTC"
-    if isinstance(zone, fixed_offset):
-        return [zone.utcoffset(None).total_seconds(), zone.tzname(None)]
-    return getattr(zone, "key", None)
-
-
 def _read_zone(stored: str | list[Any]) -> str | tzinfo:
+    """Read a zone's IANA name, or the seconds and the label of a fixed offset."""
     if isinstance(stored, str):
         return stored
     seconds, label = stored
