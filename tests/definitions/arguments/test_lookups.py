@@ -149,6 +149,7 @@ def test_of_job_takes_a_job_with_its_former_names(db, declare):
     factories.pending_job(job_name="shop.other")
 
     assert {job.pk for job in ActiveJob.objects.of_job(remind)} == {new, old}
-    assert {job.pk for job in ActiveJob.objects.of_job("shop.remind")} == {new}
+    assert {job.pk for job in ActiveJob.objects.of_job("shop.remind")} == {new, old}
+    assert {job.pk for job in ActiveJob.objects.of_job("shop.nag")} == {old}
     with pytest.raises(TypeError, match="found"):
         ActiveJob.objects.of_job(found)
