@@ -19,6 +19,7 @@ from tests import factories
 from tools.grants import our_relations
 
 #: Columns that hold only names of code, processes and operators, or our own text and times.
+#: The result of a form post is encrypted with a key that only a repeat of that post has.
 NAMES = re.findall(
     r"\S+",
     """
@@ -34,6 +35,7 @@ NAMES = re.findall(
     django_migrations.app django_migrations.name job_dependencies.parent_name
     pgjobs_steps.replayed_as cron_schedules.missed_slots
     pgjobs_origin.cluster_id pgjobs_origin.database_name pgjobs_origin.storage_id
+    pgjobs_form_posts.digest pgjobs_form_posts.result
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

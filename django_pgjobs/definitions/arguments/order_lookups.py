@@ -46,7 +46,7 @@ class _WithinType:
             f"WHEN 'null' THEN nullif({comparison}, true) END"
         )
         within_type = sql, (*argument_params, *params, *params)
-        test = connection.operators[self.lookup_name]
+        test = connection.operators[self.lookup_name]  # type: ignore[attr-defined]
         return _across_types(within_type, (argument, argument_params), test, [self.rhs])
 
 

@@ -20,7 +20,7 @@ def describe_locale() -> dict[str, Any]:
     language = translation.get_language() if settings.USE_I18N else None
     if language is not None and language != settings.LANGUAGE_CODE:
         entries[LANGUAGE] = language
-    zone = timezone.get_current_timezone()
+    zone: tzinfo = timezone.get_current_timezone()
     name = "UTC" if zone is UTC else getattr(zone, "key", None)
     if name is not None and name != settings.TIME_ZONE:
         entries[ACTIVE_ZONE] = name
