@@ -40,7 +40,8 @@ class TenantIdInput(IntegerField):
 
     def to_python(self, value: Any) -> int | None:
         text = "" if value is None else str(value).strip()
-        if re.fullmatch(r"[-+\d.,\s]*", text):
+        # The hyphen comes only first, because a UUID may have nothing but digits and hyphens.
+        if re.fullmatch(r"[-+]?[\d.,\s]*", text):
             return super().to_python(value)
         return TenantField(among=self.among).clean(text)
 
