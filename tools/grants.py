@@ -76,6 +76,7 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
         "')), enqueue_hook(1, 'dead', 'x', 0, '{}', 1, NULL)",
     ),
     "pgjobs_waits_for_group": ("SELECT pgjobs_waits_for_group(0, 'group 0/x')",),
+    "pgjobs_owes_arguments": ("SELECT pgjobs_owes_arguments(0, 'key 0/x', 'w', now())",),
     "pgjobs_batch_has_reader": ("SELECT pgjobs_batch_has_reader(1)",),
     "pgjobs_find_finished": ("SELECT pgjobs_find_finished('{0}')", "TABLE pgjobs_id_ranges"),
     "pgjobs_read_finished": ("SELECT pgjobs_read_finished('{0}')", "TABLE jobs_completed"),

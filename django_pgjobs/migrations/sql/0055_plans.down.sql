@@ -4,7 +4,7 @@
 
 DROP FUNCTION pgjobs_plan_find_maintenance_work_41553787;
 
-DROP FUNCTION pgjobs_plan_complete_jobs_7fd06345;
+DROP FUNCTION pgjobs_plan_complete_jobs_03202c1d;
 
 CREATE OR REPLACE FUNCTION pgjobs_after_end(job jobs_completed) RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
@@ -303,3 +303,5 @@ LANGUAGE sql STABLE AS $$
     ORDER BY job_places.place
     LIMIT 1
 $$;
+
+DROP FUNCTION pgjobs_owes_arguments;

@@ -2,6 +2,26 @@
 --
 -- Locks: no table.
 
+CREATE FUNCTION pgjobs_owes_arguments(later_id bigint, key_gate text, claimed_by text, claimed_at timestamptz) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM job_places AS own
+        JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
+        WHERE own.gate = key_gate
+            AND own.job_id = later_id
+            AND (
+                SELECT other.started_at IS NULL
+                    OR other.started_at = other.locked_at
+                        AND other.locked_at > statement_timestamp() - interval '1 minute'
+                        AND NOT (other.locked_by = claimed_by AND other.locked_at <= claimed_at) IS TRUE
+                FROM jobs_active AS other
+                WHERE other.id = earlier.job_id
+            )
+    );
+END
+$$;
+
 CREATE OR REPLACE FUNCTION pgjobs_next_of_group(group_gate text) RETURNS TABLE (job_id bigint, place bigint)
 LANGUAGE sql STABLE AS $$
     SELECT job_places.job_id, job_places.place
@@ -502,7 +522,7 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_7fd06345(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
+CREATE FUNCTION pgjobs_plan_complete_jobs_03202c1d(bigint[], bigint[], jsonb[], text[], jsonb[], bigint[], text, boolean, timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
@@ -558,38 +578,12 @@ RETURN QUERY WITH finished AS (
     RETURNING jobs_active.id, jobs_active.job_name, jobs_active.tenant_id, jobs_active.queue_name, jobs_active.priority, jobs_active.fence_token, jobs_active.attempt, jobs_active.max_attempts, jobs_active.claims, jobs_active.payload_version, jobs_active.group_key, jobs_active.idempotency_key, jobs_active.batch_id, jobs_active.created_at, jobs_active.scheduled_at, jobs_active.expires_at, jobs_active.started_at, jobs_active.generation, jobs_active.locked_by, jobs_active.locked_at,
     CASE
         WHEN given.cleaned -> 'meta' IS NULL THEN jobs_active.meta
-        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND EXISTS (
-            SELECT FROM job_places AS own
-            JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
-            WHERE own.gate = jobs_active.meta ->> 'key_gate'
-                AND own.job_id = jobs_active.id
-                AND (
-                    SELECT other.started_at IS NULL
-                        OR other.started_at = other.locked_at
-                            AND other.locked_at > statement_timestamp() - interval '1 minute'
-                            AND NOT (other.locked_by = jobs_active.locked_by AND other.locked_at <= jobs_active.locked_at) IS TRUE
-                    FROM jobs_active AS other
-                    WHERE other.id = earlier.job_id
-                )
-        ) THEN jobs_active.meta
+        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND pgjobs_owes_arguments(jobs_active.id, jobs_active.meta ->> 'key_gate', jobs_active.locked_by, jobs_active.locked_at) THEN jobs_active.meta
         ELSE jobs_active.meta || (given.cleaned -> 'meta')
     END AS meta,
     CASE
         WHEN given.cleaned -> 'payload' IS NULL THEN jobs_active.payload
-        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND EXISTS (
-            SELECT FROM job_places AS own
-            JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
-            WHERE own.gate = jobs_active.meta ->> 'key_gate'
-                AND own.job_id = jobs_active.id
-                AND (
-                    SELECT other.started_at IS NULL
-                        OR other.started_at = other.locked_at
-                            AND other.locked_at > statement_timestamp() - interval '1 minute'
-                            AND NOT (other.locked_by = jobs_active.locked_by AND other.locked_at <= jobs_active.locked_at) IS TRUE
-                    FROM jobs_active AS other
-                    WHERE other.id = earlier.job_id
-                )
-        ) THEN jobs_active.payload
+        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND pgjobs_owes_arguments(jobs_active.id, jobs_active.meta ->> 'key_gate', jobs_active.locked_by, jobs_active.locked_at) THEN jobs_active.payload
         ELSE jobs_active.payload || ((given.cleaned -> 'payload') - ARRAY(
             SELECT argument.key FROM jsonb_each(jobs_active.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
         ))

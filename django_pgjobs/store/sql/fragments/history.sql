@@ -7,34 +7,20 @@
 @job.@KEPT EXCLUDE (payload, meta),
 CASE
     WHEN @cleaned -> 'meta' IS NULL THEN @job.meta
-    WHEN @is_debounced(@job) AND @owes_arguments(@job) THEN @job.meta
+    WHEN @owes_arguments(@job) THEN @job.meta
     ELSE @job.meta || (@cleaned -> 'meta')
 END AS meta,
 CASE
     WHEN @cleaned -> 'payload' IS NULL THEN @job.payload
-    WHEN @is_debounced(@job) AND @owes_arguments(@job) THEN @job.payload
+    WHEN @owes_arguments(@job) THEN @job.payload
     -- An argument that was encrypted while the job ran stays encrypted.
     ELSE @job.payload || ((@cleaned -> 'payload') - ARRAY(
         SELECT argument.key FROM jsonb_each(@job.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
     ))
 END AS payload
 
--- owes_arguments(job): whether lock_outdated may still copy a debounced job's arguments to an earlier job.
--- A job that another worker has claimed within the last minute may yet be blocked, and then gets them too.
-EXISTS (
-    SELECT FROM job_places AS own
-    JOIN job_places AS earlier ON earlier.gate = own.gate AND earlier.place < own.place
-    WHERE own.gate = @job.meta ->> 'key_gate'
-        AND own.job_id = @job.id
-        AND (
-            SELECT other.started_at IS NULL
-                OR other.started_at = other.locked_at
-                    AND other.locked_at > statement_timestamp() - interval '1 minute'
-                    AND NOT (other.locked_by = @job.locked_by AND other.locked_at <= @job.locked_at) IS TRUE
-            FROM jobs_active AS other
-            WHERE other.id = earlier.job_id
-        )
-)
+-- owes_arguments(job): whether a completed job must keep its secrets, because an earlier job may still get them.
+@is_debounced(@job) AND pgjobs_owes_arguments(@job.id, @job.meta ->> 'key_gate', @job.locked_by, @job.locked_at)
 
 -- move_to_history(jobs): insert the rows that the statement has deleted from jobs_active.
 -- They have kept_columns, and the columns of their outcome that are selected below. Follow this with
