@@ -84,6 +84,10 @@ VIOLATIONS = [
         "enqueue_quotas_numbers",
         "INSERT INTO enqueue_quotas (max_pending_jobs) VALUES (-1)",
     ),
+    (
+        "tenant_config_cap_after_pause",
+        "INSERT INTO tenant_config (tenant_id, cap_after_pause) VALUES (99, 0)",
+    ),
     ("tenant_config_priority_boost", "UPDATE tenant_config SET priority_boost = 11"),
     ("tenant_config_quota_weight", "UPDATE tenant_config SET quota_weight = 0"),
     ("tenant_config_quota_weight", "UPDATE tenant_config SET quota_weight = 1001"),
