@@ -38,7 +38,12 @@ def test_each_part_of_a_filter_excludes_jobs():
         ("created_at", FUTURE),
     ]:
         pending_job(**fields | {name: value})
-    wanted = {"job_name": job.job_name, "queue": "default", "tenants": [0], "batch_id": OTHER}
+    wanted = {
+        "stored_names": [job.job_name],
+        "queue": "default",
+        "tenants": [0],
+        "batch_id": OTHER,
+    }
     wanted |= {"status": "pending", "since": PAST, "until": FUTURE}
 
     assert matching("@matches_unfinished_filter(job)", **wanted) == [job.id]
@@ -46,10 +51,12 @@ def test_each_part_of_a_filter_excludes_jobs():
 
 def test_a_filter_finds_the_hook_of_a_celery_task_only_by_name_or_queue():
     job = pending_job(job_name=SETTLE)
-    empty = dict.fromkeys(["job_name", "queue", "tenants", "batch_id", "status", "since", "until"])
+    empty = dict.fromkeys(
+        ["stored_names", "queue", "tenants", "batch_id", "status", "since", "until"]
+    )
 
     assert matching("@matches_unfinished_filter(job)", **empty) == []
-    for wanted in ({"job_name": SETTLE}, {"queue": "default"}):
+    for wanted in ({"stored_names": [SETTLE]}, {"queue": "default"}):
         assert matching("@matches_unfinished_filter(job)", **empty | wanted) == [job.id]
 
 
