@@ -74,7 +74,9 @@ def test_redriven_jobs_are_counted_by_outcome():
 
     ends = redrives.count_redrive_outcomes(connection, ids(jobs), since=PAST)
 
-    assert ends == redrives.OutcomeCounts(completed=1, failed=2, dead=1, unfinished=2)
+    assert ends == redrives.OutcomeCounts(
+        completed=1, dead=1, cancelled=0, retrying=1, snoozed=0, untried=1
+    )
 
 
 def test_only_a_running_job_is_inspected():
