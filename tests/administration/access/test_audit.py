@@ -79,6 +79,9 @@ READS = {
     "resolve_tenant",
     "read_new_tenant",
     "copy_finished_keys",
+    "editing_settings",
+    "pause_for_erasure",
+    "end_erasure_pause",
 }
 
 
