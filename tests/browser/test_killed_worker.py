@@ -37,5 +37,5 @@ def test_the_page_says_that_nothing_recovers_the_jobs(visitor, processes, settin
     page.get_by_role("link", name=f":{worker.pid}").click()
     page.get_by_role("link", name="Recover jobs now").click()
     page.get_by_role("button", name="Recover jobs").click()
-    expect(page.locator(".messagelist .warning")).to_contain_text("pgjobs_maintain")
+    expect(page.get_by_text("recovered until the maintenance process runs")).to_be_visible()
     expect(problems).to_contain_text("holds 1 job")
