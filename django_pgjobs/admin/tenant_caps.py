@@ -164,7 +164,7 @@ class _Cap(TenantConfirmation):
         tenant_caps.change_tenant(request.user, tenant.id, cap=cap, reason=data["reason"])
         text = describe_cap(tenant.label, cap)
         if cap != 0 and tenant.config.is_paused:
-            return False, f"{text} {_('It stays paused until it is resumed.')}"
+            return False, " ".join([text, _("It stays paused until it is resumed.")])
         return True, text
 
 

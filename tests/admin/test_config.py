@@ -203,7 +203,8 @@ def test_an_existing_tenant_cannot_be_added(operator):
 
     response = operator.post(url("tenantconfig", "add"), TENANT)
 
-    assert errors_of(response) == {"tenant_id": ["Tenant with this Tenant already exists."]}
+    (error,) = errors_of(response)["tenant_id"]
+    assert "Nothing was saved" in error
 
 
 @pytest.mark.django_db

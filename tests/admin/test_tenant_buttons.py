@@ -60,16 +60,6 @@ def test_a_form_that_was_open_does_not_lift_a_colleagues_pause(admin_client, pag
     assert stored() == (True, cap)
 
 
-def test_the_form_for_first_settings_says_so_if_a_colleague_was_quicker(admin_client):
-    TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=0)
-
-    data = {"tenant_id": 7, "quota_weight": 20, "priority_boost": 0}
-    response = admin_client.post(url("tenantconfig", "add"), data)
-
-    assert "Nothing was saved" in response.text
-    assert TenantConfig.objects.get().is_paused
-
-
 def test_a_tenant_is_offboarded_from_its_page(admin_client):
     for tenant in (7, 8):
         factories.pending_job(tenant_id=tenant)

@@ -45,9 +45,11 @@ def upgraded(role, site, previous):
 def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, role, previous):
     grant(upgraded, previous, role, *ROLES)
 
-    # Today's migrations replace this function in place, which its doctor reports.
-    (finding,) = findings(upgraded, previous)
-    assert "enqueue_hook differs" in finding["text"]
+    # Today's migrations replace these functions in place, which its doctor reports.
+    replaced = ["enqueue_hook", "pgjobs_after_end", "pgjobs_enqueue", "pgjobs_next_of_group"]
+    assert sorted(finding["text"] for finding in findings(upgraded, previous)) == [
+        f"The function {name} differs from the migrations." for name in replaced
+    ]
 
 
 @pytest.mark.parametrize("is_rolled_back", [False, True])

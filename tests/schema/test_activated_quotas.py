@@ -5,9 +5,10 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from django.db import connections
 from django.db.migrations import Migration
 
-from django_pgjobs.models import Quota, TenantConfig
+from django_pgjobs.models import Quota
 from django_pgjobs.observability.database.activated_quotas import explain_activated_quotas
 from tests import factories
 from tests.schema.migrating import alias, migrate
@@ -24,8 +25,11 @@ def test_migrate_lists_them_once(alias, settings, capsys):
     migrate(alias, "0053")
     Quota.objects.create(queue_name="mail", max_backlog=100, max_enqueue_per_minute=0)
     Quota.objects.create(queue_name="unlimited")
-    TenantConfig.objects.create(tenant_id=7, max_enqueue_per_minute=600)
-    TenantConfig.objects.create(tenant_id=8, max_concurrent_jobs=1)
+    with connections[alias].cursor() as cursor:
+        cursor.execute(
+            "INSERT INTO tenant_config (tenant_id, max_enqueue_per_minute, max_concurrent_jobs) "
+            "VALUES (7, 600, NULL), (8, NULL, 1)"
+        )
 
     migrate(alias)
 
