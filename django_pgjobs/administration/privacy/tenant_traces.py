@@ -8,7 +8,8 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
-from django.db.models import Exists, OuterRef, Q
+from django.db.models import Exists, OuterRef, Q, TextField
+from django.db.models.functions import Cast
 
 from ...conf import get_connection
 from ...definitions.gates.keys import split_key
@@ -59,8 +60,9 @@ def erase_copies(tenant_id: int, ids: list[JobId]) -> None:
 
 
 def _erase_results(copies: Any) -> None:
-    # The comparison with None leaves a result that is JSON's null, as erase_jobs does.
-    copies.filter(result__isnull=False).exclude(result=None).update(result=ERASED_RESULT)
+    # Leave a result that is JSON's null, as erase_jobs does.
+    with_text = copies.filter(result__isnull=False).alias(result_text=Cast("result", TextField()))
+    with_text.exclude(result_text="null").update(result=ERASED_RESULT)
 
 
 def _find_shared_batches(tenant_id: int, batch_ids: set[int]) -> set[int]:
