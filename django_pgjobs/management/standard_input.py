@@ -8,7 +8,6 @@ from itertools import takewhile
 from math import inf
 from typing import Final
 
-from charset_normalizer import from_bytes
 from django.core.management.base import CommandError
 
 BYTE_ORDER_MARK: Final = "\ufeff"
@@ -44,6 +43,9 @@ def read_lines(prompt: str, *, until_empty_line: bool = False) -> list[str]:
 
 
 def _decode(data: bytes) -> str:
+    # Every command imports this module, and few read standard input.
+    from charset_normalizer import from_bytes  # noqa: PLC0415
+
     # Not best(), which takes some short UTF-8 texts, such as "b=°", for Windows-1252.
     matches = from_bytes(data, cp_isolation=_ENCODINGS, threshold=inf, preemptive_behaviour=False)
     match = min(matches, key=lambda match: _ENCODINGS.index(match.encoding), default=None)
