@@ -10,6 +10,7 @@ from django.contrib.auth import get_user_model
 from django.db import connections
 from psycopg.errors import ReadOnlySqlTransaction
 
+from django_pgjobs import get_job
 from django_pgjobs.administration import bulk, filters
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.bulk import Pace, pace, requests, work
@@ -141,6 +142,18 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
 
     assert work_through(act).stopped == {"dead": 1, "of": 5}
     assert BulkAct.objects.get().ended_at is not None
+    assert ActiveJob.objects.count() == 4
+
+
+def test_a_bulk_action_stops_when_a_trial_job_is_cancelled(db):
+    for _ in range(8):
+        factories.dead_job()
+    act = redrive(pace=Pace(trial=5))
+    work_through(act)
+
+    get_job(ActiveJob.objects.earliest("pk").pk).cancel()
+
+    assert work_through(act).stopped == {"dead": 1, "of": 5}
     assert ActiveJob.objects.count() == 4
 
 
