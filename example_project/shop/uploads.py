@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from math import inf
 from typing import Any, Final, TypedDict
+from unicodedata import normalize
 
 from charset_normalizer import from_bytes
 from django import forms
@@ -73,8 +74,9 @@ def _decode(content: bytes) -> str:
     )
     match = min(matches, key=lambda match: ENCODINGS.index(match.encoding), default=None)
     if not match or "\0" in str(match) or (match.encoding == "cp1252" and match.chaos > MAX_CHAOS):
-        raise ValidationError('Save the file as "CSV UTF-8".')
-    return str(match)
+        raise ValidationError('Save the file as "CSV UTF-8", without NUL characters.')
+    # An accent may be a character of its own. Such a SKU would become a second product.
+    return normalize("NFC", str(match))
 
 
 def _read_rows(text: str) -> Iterator[tuple[int, dict[str, str]]]:

@@ -47,6 +47,10 @@ def test_ordinary_files_give_the_same_products(text, encoding):
     assert read_cells(text.encode(encoding)) == PRODUCTS
 
 
+def test_an_accent_is_joined_to_its_letter():
+    assert read_cells(CLEAN.replace("ü", "u\u0308").encode()) == PRODUCTS
+
+
 @pytest.mark.parametrize("name", ["products.csv", "products-windows-1252.csv"])
 def test_the_sample_files_have_the_same_products(name):
     rows = read_products((DATA / name).read_bytes())
@@ -74,7 +78,7 @@ def test_utf_8_is_not_mistaken_for_windows_1252(name):
     ("content", "named"),
     [
         (bytes(range(256)), "UTF-8"),
-        (CLEAN.encode() + b"A,\0,1", "UTF-8"),
+        (CLEAN.encode() + b"A,\0,1", "NUL"),
         (CLEAN.replace("1249", "1,249").encode(), "Line 3"),
         (b"sku,name,price\nTEA,Tea,4,50", "Line 2"),
         (b"sku,name,price,\nTEA,Tea,4,50", "Line 2"),
