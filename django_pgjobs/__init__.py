@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from .definitions.attempts.chunks import ChunkedJob
-from .definitions.attempts.context import JobContext, keep_partial_work
-from .definitions.attempts.log_filter import JobLogFilter
-from .definitions.attempts.progress import JobProgress
+from .cron.previews import UpcomingSlot
+from .cron.previews import preview as preview_schedule
 from .definitions.definition import JobDefinition
 from .definitions.gates.breakers import Breaker, RetryBudget
 from .definitions.gates.exhaustion import LimitExhausted
@@ -13,12 +11,13 @@ from .definitions.gates.limits import Limit
 from .definitions.process_hooks import on_process_start
 from .definitions.retries import Backoff
 from .definitions.schedules.declaration import ScheduleOptions
-from .definitions.schedules.previews import UpcomingSlot
-from .definitions.schedules.previews import preview as preview_schedule
 from .definitions.schedules.slots import ScheduledSlot
-from .definitions.steps.waits import Message
+from .handler.chunks import ChunkedJob
+from .handler.context import JobContext, keep_partial_work
+from .handler.log_filter import JobLogFilter
+from .handler.progress import JobProgress
+from .handler.steps.waits import Message
 from .outcomes import Cancel, Retry, Snooze
-from .parsing.tenants import tenant_number
 from .producer.decorator import job, schedule
 from .producer.handles.enqueued import Batch, EnqueuedJob, aget_job, aget_jobs, get_job, get_jobs
 from .producer.handles.output import JobOutput
@@ -27,6 +26,8 @@ from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch,
 from .producer.options import EnqueueOptions
 from .states import JobStatus
 from .store.gates.dependencies import BatchProgress, EndedParent
+from .utils.parsing.tenants import tenant_number
+from .utils.stored_paths import register_stored_paths
 
 __all__ = [
     "Backoff",
@@ -73,3 +74,5 @@ __all__ = [
 ]
 
 __version__ = "0.15.0"
+
+register_stored_paths()

@@ -19,7 +19,7 @@ from django.dispatch import receiver
 from django.utils.autoreload import BaseReloader, autoreload_started
 
 from .conf import PgJobsSettings, get_settings, get_shards
-from .translation import gettext_lazy as _
+from .utils.translation import gettext_lazy as _
 
 if TYPE_CHECKING:
     from .definitions.definition import JobDefinition
@@ -46,12 +46,12 @@ class PgJobsConfig(AppConfig):
         from .celery import loading  # noqa: PLC0415
         from .celery.discovery import discover, find_definition  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415
-        from .definitions.arguments.lookups import add_payload_lookups  # noqa: PLC0415
+        from .definitions.filtering.lookups import add_payload_lookups  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
         from .definitions.tenancy.schedule_keys import keep_key_on_save  # noqa: PLC0415
         from .models import ActiveJob, CompletedJob, CronSchedule  # noqa: PLC0415
         from .models.jobs import JobQuerySet  # noqa: PLC0415
-        from .observability import logs  # noqa: F401, PLC0415
+        from .monitoring import logs  # noqa: F401, PLC0415
         from .producer import web_requests  # noqa: F401, PLC0415
         from .routers import extend_routing  # noqa: PLC0415
 
@@ -200,12 +200,12 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     ``flush`` also sends this signal, without a plan.
     """
     # These need the app registry.
-    from .administration.cron.declared_schedules import synchronize  # noqa: PLC0415
     from .definitions.declarations import list_declarations  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
-    from .observability.database.schema import list_unapplied_migrations  # noqa: PLC0415
+    from .monitoring.database.schema import list_unapplied_migrations  # noqa: PLC0415
+    from .operations.schedules.declared_schedules import synchronize  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
@@ -265,8 +265,8 @@ def _number_new_shard(alias: str, verbosity: int) -> None:
 def _warn_of_changed_meanings(alias: str, plan: Sequence[Any] | None) -> None:
     """Print a warning of the stored keys, overrides and quotas whose meaning the code changes."""
     # These need the app registry.
-    from .observability.database.activated_quotas import explain_activated_quotas  # noqa: PLC0415
-    from .observability.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
+    from .monitoring.database.activated_quotas import explain_activated_quotas  # noqa: PLC0415
+    from .monitoring.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
 
     # django-tenants migrates each tenant's schema too, where its router excludes this app.
     if plan is None or not router.allow_migrate(alias, "django_pgjobs"):
@@ -281,7 +281,7 @@ def _mark_environment(alias: str, verbosity: int) -> None:
     """Record whose database this is, such as production's. Warn if it is a copy."""
     # These need the app registry.
     from .adapters.django_tests import is_test_run  # noqa: PLC0415
-    from .administration.environment import mark_if_unmarked, store_origin_if_used  # noqa: PLC0415
+    from .operations.environment import mark_if_unmarked, store_origin_if_used  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.environment import explain_environment_mismatch  # noqa: PLC0415
 

@@ -21,9 +21,9 @@ from .definitions.registry import registry
 from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
-from .parsing.tenants import may_be_hash
 from .store.maintenance.restores import advance_sequence, list_unwritten_tables
 from .store.shards.ids import FIRST_ID, advance_fence
+from .utils.parsing.tenants import may_be_hash
 
 
 @receiver(post_save, sender=ActiveJob)

@@ -49,7 +49,7 @@ from typing import Any
 
 from django.core.exceptions import PermissionDenied
 
-from .parsing.errors import shorten
+from .utils.parsing.errors import shorten
 
 
 class PgJobsError(Exception):

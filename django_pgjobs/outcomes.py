@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Any, Final, cast
 
 from .conf import LONGEST_DURATION
-from .parsing import Duration, from_numpy, parse_duration, short_repr
+from .utils.parsing import Duration, from_numpy, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -15,7 +15,7 @@ from django.db import OperationalError, connections, router
 from django.db.models import Model
 
 from .conf import get_settings, get_shards
-from .definitions.attempts.context import running_job
+from .handler.context import running_job
 
 _APP_LABEL = "django_pgjobs"
 

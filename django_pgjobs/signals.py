@@ -46,7 +46,7 @@ a thread when the handler runs in an event loop.
 
 from __future__ import annotations
 
-from .observers import ObserverSignal as _ObserverSignal
+from .utils.observers import ObserverSignal as _ObserverSignal
 
 # Cached, so that receivers connected only for django.tasks jobs do not slow down other jobs.
 # Signal(use_caching=True) would add a weak cache, which rejects ``send(sender=None)`` in tests.

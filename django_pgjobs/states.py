@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from django.db import models
 
-from .translation import gettext_lazy as _
+from .utils.translation import gettext_lazy as _
 
 
 class JobStatus(models.TextChoices):

@@ -23,14 +23,14 @@ from django.views.decorators.http import require_safe
 
 from .adapters.pickles import unpickled_with_defaults
 from .adapters.task_objects import TaskResult
-from .definitions.attempts.progress import percent_done
 from .exceptions import JobNotFound
-from .parsing import Duration, parse_duration, parse_id
+from .handler.progress import percent_done
 from .producer.handles.enqueued import Batch, EnqueuedJob, unwrap_job_id
 from .producer.handles.event_stream import END, astream_events, stream_events
 from .producer.handles.following import follow_in_request
 from .states import JobStatus
 from .store.execute import JobId
+from .utils.parsing import Duration, parse_duration, parse_id
 
 #: Each view has its own salt, so that a progress token never reveals output.
 _SALT: Final = "django_pgjobs.{view}"

@@ -137,7 +137,7 @@ def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
         django.setup()
         from shop.jobs import send
         send.prepare(1)
-        parts = ("worker", "maintenance", "administration", "management", "admin")
+        parts = ("worker", "maintenance", "operations", "management", "admin")
         print(*[name for name in sys.modules if name.startswith(tuple(
             f"django_pgjobs.{part}" for part in parts))])
     """
@@ -167,12 +167,13 @@ NOT_AT_STARTUP = (
     "django_pgjobs.admin.confirmations.base",
     "django_pgjobs.admin.jobs.search",
     "django_pgjobs.admin.views",
-    "django_pgjobs.administration.bulk",
-    "django_pgjobs.administration.operations",
+    "django_pgjobs.operations.bulk",
+    "django_pgjobs.operations.actions",
     "django_pgjobs.alerts",
+    "django_pgjobs.monitoring.alerts",
     "django_pgjobs.backend",
     "django_pgjobs.maintenance",
-    "django_pgjobs.observability.database.findings",
+    "django_pgjobs.monitoring.database.findings",
     "django_pgjobs.outbox",
     "django_pgjobs.store.maintenance.upkeep",
     "django_pgjobs.store.monitoring",

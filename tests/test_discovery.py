@@ -12,12 +12,12 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 
 from django_pgjobs import enqueue
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_schedules
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import DuplicateJobName, InvalidSchedule, UnknownJob
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import run_jobs
 from tests.settings import TASKS_FRAMEWORK
 

@@ -10,11 +10,11 @@ from django.core.serializers.base import DeserializedObject
 from django.db import IntegrityError
 
 from django_pgjobs import get_job, operations, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import TenantKeyUnknown
 from django_pgjobs.models import ActiveJob, CronSchedule, JobCursor
 from django_pgjobs.models.internal import JobPlace
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from tests import factories
 from tests.releases.schemas import revert_to_format_12
 from tests.store.rows import add_position, select

@@ -13,15 +13,15 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.filters import UnsuccessfulFilter
-from django_pgjobs.administration.operations import schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.maintenance.stager import Stager
 from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import QueueConfig, TenantConfig
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.actions import schedules
+from django_pgjobs.operations.filters import UnsuccessfulFilter
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus, Outcome
@@ -98,20 +98,20 @@ def enqueue_by_copy(connection):
 
 @event("its queue was resumed", TRANSACTION)
 def resume(connection):
-    operations.pause(None, "default")
+    actions.pause(None, "default")
     factories.pending_job()
-    operations.resume(None, "default")
+    actions.resume(None, "default")
 
 
 @event("it was redriven (retried manually)", TRANSACTION)
 def redrive(connection):
-    operations.redrive(None, [factories.dead_job().id])
+    actions.redrive(None, [factories.dead_job().id])
 
 
 @event("it was redriven (retried manually)", TRANSACTION)
 def redrive_matching(connection):
     factories.dead_job()
-    operations.redrive_matching(None, UnsuccessfulFilter(all=True))
+    actions.redrive_matching(None, UnsuccessfulFilter(all=True))
 
 
 @event("its schedule was run manually", TRANSACTION)

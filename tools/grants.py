@@ -35,11 +35,11 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "producer": ("enqueues jobs", ("producer",)),
     "worker": (
         "runs jobs, which may enqueue others",
-        ("worker", "celery", "producer", "definitions", "alerts"),
+        ("worker", "celery", "producer", "definitions", "handler", "monitoring/alerts"),
     ),
     "admin": (
         "the site with its admin, and the commands of operators",
-        ("admin", "administration", "observability", "producer", "definitions"),
+        ("admin", "operations", "monitoring", "producer", "definitions", "handler"),
     ),
 }
 
@@ -181,8 +181,10 @@ def statements_of(role: str) -> set[str]:
     paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
     # A role that sends Celery tasks may start a chord, revoke tasks, and read or delete results.
     paths |= {*(PACKAGE / "celery").glob("result*.py"), PACKAGE / "celery/broker/revoking.py"}
-    if "alerts" in ROLES[role][1]:
-        _add_with_siblings(PACKAGE / "observability/status/health.py", paths)
+    if "monitoring/alerts" in ROLES[role][1]:
+        _add_with_siblings(PACKAGE / "monitoring/status/health.py", paths)
+    else:
+        paths -= {*(PACKAGE / "monitoring/alerts").glob("*.py")}
     for path in paths:
         if path.name not in LEFT_OUT.get(role, ()):
             for name in _imports_of_store(path):
@@ -191,8 +193,8 @@ def statements_of(role: str) -> set[str]:
 
 
 def _add_with_siblings(path: Path, paths: set[Path]) -> None:
-    """Add a module, and those of ``observability`` that it imports, directly or indirectly."""
-    if path.exists() and path not in paths and path.is_relative_to(PACKAGE / "observability"):
+    """Add a module, and those of ``monitoring`` that it imports, directly or indirectly."""
+    if path.exists() and path not in paths and path.is_relative_to(PACKAGE / "monitoring"):
         paths.add(path)
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.ImportFrom) and node.level:
@@ -402,7 +404,7 @@ def _numbered(name: str) -> str:
 
 
 def _add_pages(rights: Rights) -> None:
-    """Add what the admin and ``administration`` do through the ORM."""
+    """Add what the admin and ``operations`` do through the ORM."""
     from django.contrib import admin  # noqa: PLC0415
 
     from django_pgjobs.admin.common.base import ReadOnlyAdmin  # noqa: PLC0415

@@ -20,7 +20,7 @@ from babel.messages.mofile import write_mo
 from babel.messages.pofile import read_po, write_po
 from django.utils.translation.template import templatize
 
-from django_pgjobs.translation import CONTEXT
+from django_pgjobs.utils.translation import CONTEXT
 
 # Use the installed package: the wheel's tests have no source tree.
 PACKAGE: Final = Path(str(files("django_pgjobs")))

@@ -1,6 +1,6 @@
 """Django admin pages for jobs, attempts, queues, limits, tenants, schedules and workers.
 
-The pages change jobs only through the ``administration`` package.
+The pages change jobs only through the ``operations`` package.
 """
 
 from __future__ import annotations

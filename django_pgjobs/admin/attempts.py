@@ -11,9 +11,9 @@ from django.urls import reverse
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from ..administration.access.tenants import tenant_scope
 from ..models import ActiveJob, CompletedJob, JobAttempt
-from ..translation import gettext_lazy as _
+from ..operations.access.tenants import tenant_scope
+from ..utils.translation import gettext_lazy as _
 from .common.base import ReadOnlyAdmin
 from .common.columns import datetime_column, format_duration_between
 from .lazy import views

@@ -13,19 +13,19 @@ from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
 
-from ..administration.access.actors import has_permission
-from ..administration.access.tenants import tenant_scope
-from ..administration.operations import REDRIVE_JOB
-from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
 from ..definitions.registry import registry
-from ..observability.durations import time_since
-from ..observability.errors import is_muted
-from ..observability.status.health import DEAD_WITHIN
+from ..monitoring.durations import time_since
+from ..monitoring.errors import is_muted
+from ..monitoring.status.health import DEAD_WITHIN
+from ..operations.access.actors import has_permission
+from ..operations.access.tenants import tenant_scope
+from ..operations.actions import REDRIVE_JOB
+from ..operations.actions.mutes import MUTE_ERROR, mute, unmute
 from ..shards import on_shard
 from ..store.monitoring.errors import ErrorGroup, list_muted_errors, read_error_groups
-from ..translation import gettext as _
-from ..translation import gettext_lazy
+from ..utils.translation import gettext as _
+from ..utils.translation import gettext_lazy
 from .common.base import ExtraPagesAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url

@@ -10,8 +10,8 @@ from django.http import HttpRequest, HttpResponse
 
 from ..conf import get_connection
 from ..models import DatabaseState
-from ..translation import gettext as _
-from ..translation import ngettext
+from ..utils.translation import gettext as _
+from ..utils.translation import ngettext
 from .common.base import ReadOnlyAdmin, may_see_payloads
 from .lazy import views
 

@@ -9,11 +9,11 @@ from django import forms
 from django.contrib import admin, messages
 from django.http import HttpRequest, HttpResponse
 
-from ..administration.tenant_names import replace_hashed_ids
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
-from ..translation import gettext as _
+from ..operations.tenant_names import replace_hashed_ids
+from ..utils.translation import gettext as _
 from .common.base import ConfigAdmin
 from .lazy import views
 

@@ -11,17 +11,17 @@ from django.contrib.admin.utils import flatten_fieldsets
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ..administration.access.actors import has_permission
-from ..administration.access.tenants import may_access_tenant
-from ..administration.operations import tenant_caps
-from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, LARGEST_CAP
-from ..administration.tenant_names import find_tenant_id, format_tenant
 from ..exceptions import OperationError
 from ..models import TenantConfig
-from ..observability.tenant_keys import read_tenant_labels
+from ..monitoring.tenant_keys import read_tenant_labels
+from ..operations.access.actors import has_permission
+from ..operations.access.tenants import may_access_tenant
+from ..operations.actions import tenant_caps
+from ..operations.actions.tenant_caps import ADD_TENANT, CHANGE_TENANT, LARGEST_CAP
+from ..operations.tenant_names import find_tenant_id, format_tenant
 from ..shards import on_shard
-from ..translation import gettext as _
-from ..translation import gettext_lazy
+from ..utils.translation import gettext as _
+from ..utils.translation import gettext_lazy
 from .common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
 from .common.links import parse_url_id

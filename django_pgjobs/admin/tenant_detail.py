@@ -15,14 +15,14 @@ from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 
-from ..administration.access.actors import has_permission
-from ..administration.access.tenants import may_access_tenant, tenant_scope
-from ..administration.tenant_names import find_tenant_id, format_tenant
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
-from ..observability.tenant_keys import read_tenant_labels
+from ..monitoring.tenant_keys import read_tenant_labels
+from ..operations.access.actors import has_permission
+from ..operations.access.tenants import may_access_tenant, tenant_scope
+from ..operations.tenant_names import find_tenant_id, format_tenant
 from ..states import EVENT_JOBS, JobStatus
-from ..translation import gettext as _
+from ..utils.translation import gettext as _
 from .common.base import ExtraPagesAdmin, may_see_payloads
 from .common.links import admin_url, optional_url
 from .common.pagers import Pager

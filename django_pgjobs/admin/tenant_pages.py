@@ -7,12 +7,12 @@ from typing import Any
 
 from django.http import HttpRequest
 
-from ..administration.access.tenants import tenant_scope
 from ..conf import get_connection, get_settings
-from ..observability.durations import time_since
-from ..observability.tenant_keys import read_tenant_labels
+from ..monitoring.durations import time_since
+from ..monitoring.tenant_keys import read_tenant_labels
+from ..operations.access.tenants import tenant_scope
 from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
-from ..translation import gettext as _
+from ..utils.translation import gettext as _
 from .common.base import may_see_payloads
 from .common.links import admin_url
 from .common.lists import ListPage

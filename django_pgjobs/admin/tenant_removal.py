@@ -8,16 +8,16 @@ from typing import Any, Final
 from django import forms
 from django.http import HttpRequest
 
-from ..administration.access.actors import has_permission
-from ..administration.operations import CANCEL_JOB
-from ..administration.operations.erasure import ERASE_JOB
-from ..administration.operations.tenant_caps import CHANGE_TENANT
-from ..administration.operations.tenant_erasure import erase_tenant, preview_tenant
-from ..administration.operations.tenant_offboarding import OFFBOARD_PERMISSIONS, offboard_tenant
 from ..exceptions import OperationError
 from ..models import TenantConfig
-from ..translation import gettext as _
-from ..translation import gettext_lazy
+from ..operations.access.actors import has_permission
+from ..operations.actions import CANCEL_JOB
+from ..operations.actions.erasure import ERASE_JOB
+from ..operations.actions.tenant_caps import CHANGE_TENANT
+from ..operations.actions.tenant_erasure import erase_tenant, preview_tenant
+from ..operations.actions.tenant_offboarding import OFFBOARD_PERMISSIONS, offboard_tenant
+from ..utils.translation import gettext as _
+from ..utils.translation import gettext_lazy
 from .common.base import ExtraPagesAdmin, reason_field
 from .confirmations.base import Prompt
 from .tenant_caps import Tenant, TenantConfirmation

@@ -14,14 +14,14 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ..administration import tenant_names
-from ..administration.access.tenants import may_access_tenant, tenant_scope
-from ..administration.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
-from ..administration.typed_tenants import find_tenant_by_key
 from ..conf import get_settings
-from ..observability.tenant_keys import read_tenant_labels
+from ..monitoring.tenant_keys import read_tenant_labels
+from ..operations import tenant_names
+from ..operations.access.tenants import may_access_tenant, tenant_scope
+from ..operations.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
+from ..operations.typed_tenants import find_tenant_by_key
 from ..shards import shard_of_tenant
-from ..translation import gettext as _
+from ..utils.translation import gettext as _
 from .common.base import BIGINT, ExtraPagesAdmin, may_see_payloads
 from .common.pagers import search_text
 from .common.shards import ask_available_shards, shard_down_message, with_shard

@@ -9,12 +9,12 @@ from django.contrib import admin, messages
 from django.db import transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ..administration.access.tenants import may_access_tenant
-from ..administration.tenant_names import find_tenant_id
 from ..conf import get_settings
 from ..models import TenantConfig
-from ..translation import gettext as _
-from ..translation import gettext_lazy
+from ..operations.access.tenants import may_access_tenant
+from ..operations.tenant_names import find_tenant_id
+from ..utils.translation import gettext as _
+from ..utils.translation import gettext_lazy
 from .common.base import ConfigAdmin, reason_field
 from .common.fields import IntegerField, count_field
 from .common.lists import ListPage

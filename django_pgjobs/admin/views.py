@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ..administration import operations
-from ..administration.operations import breakers, limits, queues, schedules, workers
-from ..observability.database import doctor
-from ..observability.status import disruptions
+from ..monitoring.database import doctor
+from ..monitoring.status import disruptions
+from ..operations import actions
+from ..operations.actions import breakers, limits, queues, schedules, workers
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
@@ -44,6 +44,7 @@ from .schedules import waiting_runs
 from .steps import actions as step_actions
 
 __all__ = [
+    "actions",
     "audit_pages",
     "batch_actions",
     "batch_pages",
@@ -67,7 +68,6 @@ __all__ = [
     "monitoring_lists",
     "name_actions",
     "name_pages",
-    "operations",
     "overview",
     "queue_detail",
     "queue_list",

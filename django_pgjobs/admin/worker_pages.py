@@ -9,17 +9,17 @@ from django.contrib import messages
 from django.db import models
 from django.http import HttpRequest
 
-from ..administration.access.actors import User
-from ..administration.operations import workers
 from ..conf import get_connection, get_settings
 from ..exceptions import OperationError
 from ..models import ActiveJob, JobWorker
-from ..observability.durations import duration
+from ..monitoring.durations import duration
+from ..operations.access.actors import User
+from ..operations.actions import workers
 from ..shards import on_shard
 from ..states import JobStatus
 from ..store.monitoring.lists import WorkerRow, list_workers
-from ..translation import gettext as _
-from ..translation import ngettext
+from ..utils.translation import gettext as _
+from ..utils.translation import ngettext
 from .common.pagers import Paged, Pager
 from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation

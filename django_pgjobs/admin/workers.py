@@ -8,11 +8,11 @@ from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
 
-from ..administration.access.actors import has_permission
 from ..models import JobWorker
+from ..operations.access.actors import has_permission
 from ..shards import on_shard
-from ..translation import gettext as _
-from ..translation import gettext_lazy
+from ..utils.translation import gettext as _
+from ..utils.translation import gettext_lazy
 from .common.lists import ReadOnlyListPage
 from .lazy import views
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from ..adapters import compat
-from ..observers import notify
+from ..utils.observers import notify
 
 
 def send_signal(name: str, sender: type, result: compat.TaskResult[..., Any]) -> None:

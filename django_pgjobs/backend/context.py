@@ -9,7 +9,7 @@ from uuid import NAMESPACE_URL, uuid5
 from django.core.exceptions import ImproperlyConfigured
 
 from ..adapters.compat import TaskContext
-from ..definitions.attempts.context import JobContext
+from ..handler.context import JobContext
 from ..store.gates.dependencies import EndedParent
 
 

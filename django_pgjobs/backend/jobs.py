@@ -24,16 +24,16 @@ from django.db import close_old_connections
 
 from .. import signals
 from ..adapters.compat import Task, TaskError, TaskResult, TaskResultStatus
+from ..arguments.payloads import encode_result
 from ..conf import get_settings
-from ..definitions.arguments.payloads import encode_result
-from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.error_masks import find_mask
-from ..definitions.attempts.errors import MAX_TRACEBACK, class_path, format_traceback
-from ..definitions.attempts.refusals import with_restart_advice
 from ..definitions.definition import JobDefinition
 from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import ProcessDied
+from ..handler.context import JobContext, mark_final_error
+from ..handler.error_masks import find_mask
+from ..handler.errors import MAX_TRACEBACK, class_path, format_traceback
+from ..handler.refusals import with_restart_advice
 from ..outcomes import Cancel, raise_if_outcome
 from ..states import FINAL, JobStatus, Outcome
 from ..store.maintenance.upkeep import ReapedAttempt

@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Final
 
-from ..definitions.attempts.error_masks import ErrorMask, loggable
+from ..handler.error_masks import ErrorMask, loggable
 from ..outcomes import Cancel
 from ..sentry.marks import IS_REPORTED
 

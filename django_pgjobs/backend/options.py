@@ -12,7 +12,7 @@ from ..adapters.compat import Task
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
-from ..parsing import short_repr
+from ..utils.parsing import short_repr
 from .tasks import JOB_OPTIONS, find_task
 
 #: The key in ``OPTIONS`` under which single tasks have their options, by path.

@@ -18,12 +18,12 @@ from ..adapters.compat import (
     TaskResultStatus,
     normalize_json,
 )
-from ..definitions.arguments.encryption import arguments_with_safe_text
-from ..definitions.arguments.payloads import is_erased
-from ..definitions.arguments.safe_text import may_have_safe_text
-from ..definitions.attempts.context import JobContext, claimed_meta
-from ..definitions.attempts.errors import class_path
-from ..definitions.attempts.results import decode_result
+from ..arguments.payloads import is_erased
+from ..arguments.safe_text import may_have_safe_text
+from ..definitions.privacy.encryption import arguments_with_safe_text
+from ..handler.context import JobContext, claimed_meta
+from ..handler.errors import class_path
+from ..handler.results import decode_result
 from ..outcomes import Cancel
 from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER
 from ..shards import ask_for

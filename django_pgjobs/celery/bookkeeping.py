@@ -33,8 +33,8 @@ from psycopg.pq import TransactionStatus
 
 from ..adapters.django_tests import is_test_run
 from ..conf import get_shards
-from ..definitions.attempts.context import JobContext, claimed_meta, running_job
-from ..definitions.attempts.persistence import is_in_transaction
+from ..handler.context import JobContext, claimed_meta, running_job
+from ..handler.persistence import is_in_transaction
 from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
 from .messages import find_task_id
 

@@ -33,8 +33,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..adapters.asgiref import CALLER, find_sync_caller
 from ..adapters.django_tests import is_test_run
 from ..conf import get_shards
-from ..definitions.attempts.context import running_job
-from ..definitions.attempts.persistence import retry_through_outage, retry_write
+from ..handler.context import running_job
+from ..handler.persistence import retry_through_outage, retry_write
 from ..store.connections.poolers import is_direct
 from .shared_connections import SharedConnections
 

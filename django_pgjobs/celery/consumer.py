@@ -19,11 +19,11 @@ from celery import shared_task
 from celery.exceptions import Reject
 from django.db import Error, connections, transaction
 
+from ..arguments.payloads import encode
 from ..conf import get_connection, get_settings
-from ..definitions.arguments.payloads import encode
-from ..definitions.attempts.uids import epoch_microseconds
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
+from ..handler.uids import epoch_microseconds
 from ..producer.fast_path import insert_one
 from ..producer.routing import on_common_shard
 from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, parse_meta

@@ -13,8 +13,8 @@ from typing import Any
 
 from celery.exceptions import Retry
 
-from ..definitions.attempts.context import mark_final_error
 from ..exceptions import ProcessDied
+from ..handler.context import mark_final_error
 from ..store.finish import AttemptOutcome
 from ..worker.attempts import Attempt
 from ..worker.run.outcomes.end_attempt import build_success

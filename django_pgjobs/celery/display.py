@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 from uuid import UUID
 
-from ..definitions.arguments.task_arguments import name_arguments
+from ..arguments.task_arguments import name_arguments
 from ..definitions.registry import registry
 from .messages import TaskCall
 from .secret_arguments import mask_call

@@ -26,13 +26,13 @@ from django.db.models import F
 from django.utils.decorators import sync_and_async_middleware
 from django.utils.module_loading import import_string
 
+from ..arguments.payloads import encode
 from ..conf import get_settings
-from ..definitions.arguments.files import FILE_MARK
-from ..definitions.arguments.payloads import encode
-from ..definitions.attempts.context import JobContext
-from ..definitions.attempts.middleware import GetResult
 from ..definitions.definition import JobDefinition
+from ..definitions.files import FILE_MARK
 from ..definitions.registry import registry
+from ..handler.context import JobContext
+from ..handler.middleware import GetResult
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only

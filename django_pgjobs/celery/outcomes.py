@@ -15,12 +15,12 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
-from ..definitions.arguments.task_arguments import name_arguments
-from ..definitions.attempts.context import JobContext, is_final_error
-from ..definitions.attempts.errors import class_path, fingerprint_error, format_traceback
-from ..definitions.attempts.lifecycle import Lifecycle
-from ..definitions.attempts.stderr import message_without_arguments
+from ..arguments.task_arguments import name_arguments
 from ..definitions.definition import JobDefinition
+from ..handler.context import JobContext, is_final_error
+from ..handler.errors import class_path, fingerprint_error, format_traceback
+from ..handler.lifecycle import Lifecycle
+from ..handler.stderr import message_without_arguments
 from ..outcomes import Snooze
 from ..states import EXPECTED_FINGERPRINT
 from ..store.finish import UnsuccessfulEnding

@@ -22,7 +22,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from ..conf import first_shard
-from ..definitions.attempts.encryption import decrypt_bytes, encrypt_bytes, encrypts_results
+from ..handler.encryption import decrypt_bytes, encrypt_bytes, encrypts_results
 from ..store.celery_results import (
     delete_result,
     read_results,

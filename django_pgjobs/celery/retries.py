@@ -17,8 +17,8 @@ from celery.exceptions import Retry
 from django.db import Error
 
 from ..conf import LONGEST_DURATION
-from ..definitions.attempts.context import JobContext
-from ..definitions.attempts.persistence import retry_through_outage
+from ..handler.context import JobContext
+from ..handler.persistence import retry_through_outage
 from ..store.celery_tasks import save_retry, withdraw_retry
 from .bookkeeping import connection_outside_transaction
 from .broker.sending import MAX_ATTEMPTS, OutgoingMessage

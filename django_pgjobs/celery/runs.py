@@ -26,8 +26,8 @@ from celery import Task, signals, states
 from celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from django.db import Error, connections
 
-from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.persistence import is_in_transaction, retry_write
+from ..handler.context import JobContext, mark_final_error
+from ..handler.persistence import is_in_transaction, retry_write
 from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task

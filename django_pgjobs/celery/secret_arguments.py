@@ -9,9 +9,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ..definitions.arguments.masking import REDACTED, mask, mask_positional
-from ..definitions.arguments.secret_values import find_suspect, is_suspect_text
-from ..definitions.arguments.task_arguments import name_arguments
+from ..arguments.secret_values import find_suspect, is_suspect_text
+from ..arguments.task_arguments import name_arguments
+from ..definitions.privacy.masking import REDACTED, mask, mask_positional
 from .messages import TaskCall
 
 

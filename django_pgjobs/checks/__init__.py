@@ -19,17 +19,17 @@ from django.urls import get_resolver
 from django.utils.module_loading import import_string
 
 from ..adapters.django_tests import is_test_run
+from ..arguments.objects import classes_in
+from ..arguments.signatures import parameter_annotation
 from ..celery.moving import checks as celery_checks
 from ..conf import find_function, get_settings, get_shards
 from ..conf.strays import find_stray_settings
-from ..definitions.arguments.encryption import key_problem
-from ..definitions.arguments.objects import classes_in
-from ..definitions.arguments.signatures import parameter_annotation
-from ..definitions.attempts.middleware import find_factory
+from ..cron.mistakes import find_mistakes
 from ..definitions.discovery import has_cron_in_tasks_modules
+from ..definitions.privacy.encryption import key_problem
 from ..definitions.registry import registry
-from ..definitions.schedules.mistakes import find_mistakes
 from ..definitions.tenancy.model import find_name_source
+from ..handler.middleware import find_factory
 from ..producer.guards.wrappers import is_wrapped
 from ..shards import on_shard
 from . import commands, job_settings, libraries, mail  # noqa: F401
@@ -281,7 +281,7 @@ def check_stored_schedules(
 ) -> list[CheckMessage]:
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
-    from ..administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
+    from ..operations.schedules.schedule_warnings import find_warnings  # noqa: PLC0415
 
     return [
         Warning(text, obj=subject, id="pgjobs.W031")

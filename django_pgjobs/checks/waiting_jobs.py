@@ -11,8 +11,8 @@ from typing import Final
 from django.apps import apps
 from django.db import DatabaseError, connections, transaction
 
+from ..arguments.guards import GUARD_NAME
 from ..conf import get_settings
-from ..definitions.arguments.guards import GUARD_NAME
 from ..definitions.registry import registry
 from ..models import ActiveJob, CronSchedule, JobWorker
 from ..store.monitoring.server import read_with_timeout

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..parsing import short_repr
-from ..parsing.suggestions import suggest
+from ..utils.parsing import short_repr
+from ..utils.parsing.suggestions import suggest
 from .reading import read_settings
 from .validation import (
     LONGEST_DURATION,
@@ -31,7 +31,7 @@ _RELEASE_VARIABLES: Final = (
 )
 
 # The built-in middleware: for OpenTelemetry, and for forwarding jobs to Celery's broker.
-_TRACING: Final = "django_pgjobs.definitions.attempts.tracing.trace_attempts"
+_TRACING: Final = "django_pgjobs.handler.tracing.trace_attempts"
 _HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
 
 

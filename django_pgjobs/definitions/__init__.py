@@ -1,4 +1,4 @@
-"""What a job is, apart from any process: its options, arguments, context, steps and schedules.
+"""What a job declares, and the registry that finds it by name.
 
 ``producer`` enqueues jobs by these definitions, and ``worker`` runs them.
 """

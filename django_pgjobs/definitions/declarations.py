@@ -15,10 +15,10 @@ from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_meta_entry
 from ..store.claim import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
-from .arguments.encryption import decrypt_for_keys
 from .definition import JobDefinition
 from .django_tasks import DjangoTaskDefinition
 from .gates.keys import encoded_arguments, named_key
+from .privacy.encryption import decrypt_for_keys
 
 
 def list_declarations(definitions: Iterable[JobDefinition]) -> list[Declaration]:

@@ -16,17 +16,11 @@ from copy import deepcopy
 from datetime import timedelta
 from typing import Any, ClassVar, Final, cast
 
-from ..conf import get_settings
-from ..exceptions import InvalidHandler, InvalidPayload
-from ..parsing import convert_durations, make_plain, plain
-from ..parsing.suggestions import suggest
-from ..store.enqueue import KeyPolicy
-from .arguments.builders import by_name_option
-from .arguments.codec import Typed
-from .arguments.inputs import from_person, from_upcast
-from .arguments.objects import message_without_input, rebuild, to_storable
-from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
-from .arguments.signatures import (
+from ..arguments.builders import by_name_option
+from ..arguments.codec import Typed
+from ..arguments.inputs import from_person, from_upcast
+from ..arguments.objects import message_without_input, rebuild, to_storable
+from ..arguments.signatures import (
     check_function,
     check_signature,
     find_context_parameter,
@@ -35,13 +29,19 @@ from .arguments.signatures import (
     positional_parameters,
     read_signature,
 )
-from .arguments.task_arguments import PARAMETERS
-from .attempts.lifecycle import Lifecycle
+from ..arguments.task_arguments import PARAMETERS
+from ..conf import get_settings
+from ..exceptions import InvalidHandler, InvalidPayload
+from ..handler.lifecycle import Lifecycle
+from ..store.enqueue import KeyPolicy
+from ..utils.parsing import convert_durations, make_plain, plain
+from ..utils.parsing.suggestions import suggest
 from .gates.breakers import Breaker, RetryBudget, normalize_breaker, normalize_budget
 from .gates.keys import encoded_arguments, encoded_defaults, named_key, normalize_names
 from .gates.limits import Limit, normalize_limits
 from .gates.uniqueness import build_key_policy, unique_names
 from .pools import THREADS
+from .privacy.protection import encrypt_option, encrypt_problems, redact_problems
 from .retries import BackoffPolicy, Exceptions, normalize_exceptions
 from .tenancy.arguments import tenant_by_problems
 from .validation import (

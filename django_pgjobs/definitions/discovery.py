@@ -30,7 +30,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules, module_has_submodule
 
-from .attempts.decimals import note_decimal_context
+from ..utils.decimals import note_decimal_context
 from .registry import FailedImport, Registry
 
 logger: Final = logging.getLogger("django_pgjobs")

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
+from ..arguments.codec import TUPLE, split_tag
+from ..arguments.signatures import read_signature
+from ..arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped, name_arguments
+from ..arguments.typed_text import format_input_text
 from ..exceptions import InvalidPayload
-from .arguments.codec import TUPLE, split_tag
-from .arguments.signatures import read_signature
-from .arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped, name_arguments
-from .arguments.typed_text import format_input_text
 from .definition import JobDefinition
 
 

@@ -23,14 +23,14 @@ from typing import Final, NamedTuple
 from django.apps import apps
 from django.conf import settings
 
+from ..cron.day_fields import refuse_ambiguous_days
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
-from ..parsing.suggestions import nearest
 from ..store.breakers import DeclaredBreaker
 from ..store.gates.admission import DeclaredLimit
 from ..store.gates.hooks import DeclaredHook
+from ..utils.parsing.suggestions import nearest
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
-from .schedules.day_fields import refuse_ambiguous_days
 from .schedules.declaration import Schedule
 
 _RENAME: Final = "Rename one of them with @job(name=…)."

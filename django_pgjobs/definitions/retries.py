@@ -23,9 +23,9 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..outcomes import Retry
-from ..parsing import Duration, convert_durations, parse_duration, short_repr
 from ..store.failures import MISSING_SCHEMA
 from ..store.outages import is_unavailable
+from ..utils.parsing import Duration, convert_durations, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -8,13 +8,13 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
-from ..exceptions import InvalidHandler
-from ..parsing import short_repr
-from .arguments.signatures import (
+from ..arguments.signatures import (
     find_context_parameter,
     read_signature,
 )
+from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
+from ..exceptions import InvalidHandler
+from ..utils.parsing import short_repr
 from .gates.breakers import breaker_and_budget_problems
 from .gates.limits import limit_problems
 from .gates.uniqueness import unique_problems

@@ -36,12 +36,12 @@ from django.db import OperationalError, connections
 
 from ..adapters.django_tests import is_test_run
 from ..definitions.registry import registry
-from ..observability.database.schema import explain_unusable
-from ..observability.log_relay import relayed_logging
-from ..script_prefix import apply_script_prefix
+from ..monitoring.database.schema import explain_unusable
+from ..monitoring.log_relay import relayed_logging
 from ..sentry import empty_scope
 from ..store.outages import outages_as_operational
-from ..terminal import has_log_handlers, log_to_stderr
+from ..utils.script_prefix import apply_script_prefix
+from ..utils.terminal import has_log_handlers, log_to_stderr
 from ..worker.forks import isolate_forks, terminate_children
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
@@ -54,8 +54,8 @@ from ..worker.worker import ExitReason, Worker
 from .servers import RequestLimit, may_become_uvicorn, take_over_request_limit, wait_for_uvicorn
 
 if TYPE_CHECKING:
-    from ..alerts.watcher import Watcher
     from ..maintenance.maintainer import Maintainer
+    from ..monitoring.alerts.watcher import Watcher
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -136,8 +136,8 @@ class EmbeddedWorker:
     def _start(self, *, is_asgi: bool) -> None:
         """Install the hooks for the exit, and start the worker, maintenance and alerts."""
         # These import the models, and wsgi.py imports this module before Django is set up.
-        from ..alerts.watcher import create_watchers  # noqa: PLC0415
         from ..maintenance.maintainer import Maintainer  # noqa: PLC0415
+        from ..monitoring.alerts.watcher import create_watchers  # noqa: PLC0415
 
         try:
             _before_exit(self._drain_at_exit)

@@ -29,9 +29,9 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import Backoff, Breaker, Cancel, JobContext, Retry, job
 from ..conf import get_settings
-from ..definitions.attempts.errors import set_fingerprint_stem
-from ..definitions.attempts.faults import blame
 from ..definitions.integrations import with_worker_stages
+from ..handler.errors import set_fingerprint_stem
+from ..handler.faults import blame
 from ..models import ActiveJob, JobAttempt
 from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB

@@ -1,7 +1,7 @@
 """Keep a job's retry from queueing the mail again that its failed attempts have committed.
 
 Two mails of a job are equal if they have the same attributes and options, and come from the same
-step. definitions/attempts/queued_mail.py remembers their digests between attempts.
+step. handler/queued_mail.py remembers their digests between attempts.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import JobContext, PreparedJob
 from ..conf import get_settings, get_shards
-from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import running_job
-from ..definitions.attempts.queued_mail import queued_mail
-from ..definitions.steps.records import calling_step
+from ..handler.chunks import ChunkedJob
+from ..handler.context import running_job
+from ..handler.queued_mail import queued_mail
+from ..handler.steps.records import calling_step
 from ..producer.transactions import has_transaction
 from .options import choose_options
 from .serialization import describe_attributes, has_custom_rendering

@@ -10,8 +10,8 @@ from typing import Any
 import psycopg
 from django.db import Error, connections
 
-from ..administration.bulk import work_on
 from ..conf import get_settings
+from ..operations.bulk import work_on
 from ..store.administer import list_bulk_actions
 from ..store.outages import is_unavailable
 from .service import Report
@@ -23,7 +23,7 @@ logger = logging.getLogger("django_pgjobs.maintenance")
 class BulkActionRunner:
     """Processes the next batch of every unfinished bulk action.
 
-    The actions are implemented in ``administration`` and use Django's connection, which is only
+    The actions are implemented in ``operations`` and use Django's connection, which is only
     opened when there is an action to process.
     """
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 import psycopg
 from django.db import connections
 
-from ..administration.privacy.sweeping import find_expired_files
-from ..definitions.arguments.files import delete_files
+from ..definitions.files import delete_files
 from ..exceptions import OperationError, StorageUnavailable
+from ..operations.privacy.sweeping import find_expired_files
 from ..store.maintenance.sweeps import claim_file_sweep
 from .service import Report
 

@@ -20,7 +20,7 @@ from psycopg import errors
 
 from .. import signals
 from ..conf.releases import release_or_checksum
-from ..definitions.arguments.removal import clean_arguments_of
+from ..definitions.privacy.removal import clean_arguments_of
 from ..states import JobStatus
 from ..store.handlers import complete_committed_jobs
 from ..store.maintenance.upkeep import (

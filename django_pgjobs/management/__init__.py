@@ -1,5 +1,5 @@
 """Management commands, and what they share: parsing options, printing, and running a process.
 
-A command only handles input and output. The work is done in ``administration``,
-``observability`` or ``worker``.
+A command only handles input and output. The work is done in ``operations``,
+``monitoring`` or ``worker``.
 """

@@ -12,9 +12,9 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ..administration.tenant_names import AmbiguousName, find_tenant_id
-from ..administration.typed_tenants import TEXT_PREFIX, read_tenant
-from ..parsing import (
+from ..operations.tenant_names import AmbiguousName, find_tenant_id
+from ..operations.typed_tenants import TEXT_PREFIX, read_tenant
+from ..utils.parsing import (
     ParseError,
     parse_datetime,
     parse_decimal,
@@ -22,7 +22,7 @@ from ..parsing import (
     parse_integer,
     parse_size,
 )
-from ..parsing.tenants import plain_tenant
+from ..utils.parsing.tenants import plain_tenant
 from .options import Ids, Many
 
 

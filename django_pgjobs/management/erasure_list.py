@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 
 from django.core.management.base import CommandError
 
-from ..administration.operations.erasure import Person
-from ..administration.privacy.blanks import is_blank
 from ..exceptions import OperationError
+from ..operations.actions.erasure import Person
+from ..operations.privacy.blanks import is_blank
 
 #: What exports and people write in an empty cell.
 _PLACEHOLDER: Final = re.compile(

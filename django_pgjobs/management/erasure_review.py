@@ -20,11 +20,11 @@ from unicodedata import normalize
 
 from django.core.management.base import CommandError
 
-from ..administration.operations.erasure import Person, find_matches, find_selected
-from ..administration.privacy.addressees import find_addressees
-from ..administration.privacy.task_search import CELERY_RESULT
-from ..administration.privacy.texts import EMAIL_ADDRESS, Subject
 from ..conf import first_shard
+from ..operations.actions.erasure import Person, find_matches, find_selected
+from ..operations.privacy.addressees import find_addressees
+from ..operations.privacy.task_search import CELERY_RESULT
+from ..operations.privacy.texts import EMAIL_ADDRESS, Subject
 from ..shards import on_shard
 from .erasure_list import ErasureList, refuse_columns
 

@@ -14,8 +14,8 @@ from typing import Final
 
 from django.core.management.base import CommandError, OutputWrapper
 
-from ..administration.access.system_actors import SystemActor
-from ..terminal import progress_listener
+from ..operations.access.system_actors import SystemActor
+from ..utils.terminal import progress_listener
 from .standard_input import BYTE_ORDER_MARK
 
 _BAR_WIDTH: Final = 20

@@ -16,29 +16,29 @@ from uuid import uuid4
 
 from django.core.management.base import CommandError
 
-from ..administration.access.audit import record
-from ..administration.access.system_actors import SystemActor
-from ..administration.bulk import KINDS, Pace, ask
-from ..administration.bulk.requests import describe
-from ..administration.cron.overlapping_runs import describe_overlap
-from ..administration.dependents import describe_dependents
-from ..administration.filters import (
+from ..exceptions import OperationError
+from ..models import ActiveJob, CompletedJob
+from ..monitoring.database.schema import require_schema
+from ..operations.access.audit import record
+from ..operations.access.system_actors import SystemActor
+from ..operations.actions import count_matching
+from ..operations.actions.forecasts import Batches, Skips
+from ..operations.actions.reasons import check_reason
+from ..operations.actions.selection import BATCH, find_batches, throttled
+from ..operations.bulk import KINDS, Pace, ask
+from ..operations.bulk.requests import describe
+from ..operations.dependents import describe_dependents
+from ..operations.filters import (
     ChosenJobs,
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
     refuse_none,
 )
-from ..administration.operations import count_matching
-from ..administration.operations.forecasts import Batches, Skips
-from ..administration.operations.reasons import check_reason
-from ..administration.operations.selection import BATCH, find_batches, throttled
-from ..exceptions import OperationError
-from ..models import ActiveJob, CompletedJob
-from ..observability.database.schema import require_schema
+from ..operations.schedules.overlapping_runs import describe_overlap
 from ..states import FINAL
 from ..store.execute import JobId
-from ..terminal import note_progress
+from ..utils.terminal import note_progress
 from .arguments import add_ids_argument, add_job_filter_options, add_reason_option, check_period
 from .interaction import add_no_input_option, shell_user, showing_progress, uninterrupted
 from .names import check_queues, find_unknown_ids, list_ids, refuse_unknown_ids, resolve_jobs

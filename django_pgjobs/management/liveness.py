@@ -28,7 +28,7 @@ from django.core.management.base import CommandError
 
 from ..conf import PgJobsSettings
 from ..maintenance.maintainer import Maintainer
-from ..observability.log_relay import relayed_logging
+from ..monitoring.log_relay import relayed_logging
 from ..store.connections.sessions import RESPONSE_FACTOR
 from ..worker.frames import stack_of_thread
 from ..worker.process_changes import register_undo

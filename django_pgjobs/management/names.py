@@ -12,21 +12,21 @@ from typing import Final
 
 from django.core.management.base import CommandError
 
-from ..administration.job_names import without_included
-from ..administration.known_names import (
-    KnownNames,
-    explain_job_name,
-    find_job_name,
-    nearest_job_name,
-)
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..definitions.registry import registry
 from ..exceptions import OperationError
 from ..models import ActiveJob, CompletedJob
-from ..observability.database.schema import require_schema
-from ..parsing import parse_list
-from ..parsing.suggestions import nearest, suggest
+from ..monitoring.database.schema import require_schema
+from ..operations.job_names import without_included
+from ..operations.known_names import (
+    KnownNames,
+    explain_job_name,
+    find_job_name,
+    nearest_job_name,
+)
+from ..utils.parsing import parse_list
+from ..utils.parsing.suggestions import nearest, suggest
 
 #: The most ids to name in a message.
 _MAX_LISTED_IDS: Final = 100

@@ -16,7 +16,7 @@ from django.db import OperationalError, ProgrammingError, connections
 
 from ..adapters.psycopg import TIMEOUTS
 from ..conf import PgJobsSettings
-from ..observability.database.schema import (
+from ..monitoring.database.schema import (
     command_error_for,
     explain_unusable,
     first_line,

@@ -8,11 +8,11 @@ from typing import Any, ClassVar
 
 from django.core.management.base import CommandError
 
-from ..administration.operations.reasons import check_reason
-from ..administration.operations.tenant_caps import is_on_shard
-from ..administration.tenant_names import format_tenant
-from ..observability.database.schema import require_schema
-from ..observability.tenant_keys import read_tenant_labels
+from ..monitoring.database.schema import require_schema
+from ..monitoring.tenant_keys import read_tenant_labels
+from ..operations.actions.reasons import check_reason
+from ..operations.actions.tenant_caps import is_on_shard
+from ..operations.tenant_names import format_tenant
 from .arguments import Tenants, add_job_option, add_reason_option, tenant
 from .job_selection import check_tenant_keyword
 from .names import explain_queue, find_unknown_queues, resolve_jobs

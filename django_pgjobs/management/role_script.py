@@ -16,8 +16,8 @@ from django.core.management.base import CommandError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
-from ..administration.access.grants import ROW_RULES, read_grants
 from ..migrations._sql import callable_functions
+from ..operations.access.grants import ROW_RULES, read_grants
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
 from ..store.roles import list_policy_roles
 

@@ -25,14 +25,14 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
 
-from ..alerts.watcher import alerts_on_demand, create_watchers
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
 from ..maintenance.stand_in import StandIn
-from ..observability.database.schema import first_line
+from ..monitoring.alerts.watcher import alerts_on_demand, create_watchers
+from ..monitoring.database.schema import first_line
 from ..store.execute import read_statements
-from ..terminal import log_to_stderr
+from ..utils.terminal import log_to_stderr
 from ..worker.launch import ChildProcess, start_process
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions

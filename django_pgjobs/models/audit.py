@@ -6,7 +6,7 @@ from django.db import models
 from django.db.models.functions import Now
 
 from ..fields import IdListField
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .manager import JobDatabaseManager
 
 

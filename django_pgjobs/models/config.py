@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.db import models
 
 from ..fields import IntervalField, tenant_id_field
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .maintained import MaintainedModel
 from .manager import JobDatabaseManager
 

@@ -9,7 +9,7 @@ from django.db.models.functions import Now
 
 from ..fields import IdListField, IntervalField, TextListField
 from ..schema.gate_names import gate_label
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .manager import JobDatabaseManager
 
 

@@ -17,7 +17,7 @@ from ..fields import (
     tenant_id_field,
 )
 from ..policies import NEVER, CatchUp, Overlap
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .maintained import MaintainedModel
 from .manager import JobDatabaseManager
 

@@ -10,7 +10,7 @@ from django.db.models.lookups import IsNull
 
 from ..fields import InstantField, tenant_id_field
 from ..states import JobStatus
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .internal import InternalModel
 from .jobs import ActiveJob
 from .manager import JobDatabaseManager

@@ -7,7 +7,7 @@ from django.db.models.functions import Now
 
 from ..conf import get_settings
 from ..fields import TextListField
-from ..translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 from .manager import JobDatabaseManager
 
 

@@ -19,9 +19,9 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import Final
 
-from ..definitions.attempts.chunks import ChunkedJob
+from ..handler.chunks import ChunkedJob
 from ..outcomes import Postponed, Snooze
-from ..parsing import Duration, parse_duration
+from ..utils.parsing import Duration, parse_duration
 from .events import Event
 
 #: The timeout of the jobs that deliver events.

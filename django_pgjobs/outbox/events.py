@@ -11,10 +11,10 @@ from typing import Any, Final
 from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import pickled_with
-from ..definitions.attempts.faults import blaming
 from ..definitions.tenancy.keys import resolve_tenant_key
-from ..parsing.tenants import TenantKey
+from ..handler.faults import blaming
 from ..schema.faults import Fault
+from ..utils.parsing.tenants import TenantKey
 
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"

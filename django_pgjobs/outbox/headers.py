@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from ..definitions.arguments.secret_values import find_suspect
+from ..arguments.secret_values import find_suspect
 from .events import CONTENT_TYPE
 
 #: See RFC 9110, section 5.

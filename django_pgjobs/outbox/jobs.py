@@ -17,11 +17,11 @@ from typing import Any, Final, cast
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
 from ..definitions.integrations import with_worker_stages
 from ..definitions.tenancy.keys import read_stored_tenant_key
+from ..handler.chunks import ChunkedJob
+from ..handler.faults import blame, blaming
 from ..producer.decorator import job
 from ..schema.faults import Fault
 from ..states import FOR_CUSTOMER

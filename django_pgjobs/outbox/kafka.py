@@ -24,9 +24,9 @@ from aiokafka.errors import (
 )
 
 from ..adapters import Assumption
-from ..definitions.attempts.faults import blame, find_fault
-from ..parsing import Duration
+from ..handler.faults import blame, find_fault
 from ..schema.faults import Fault
+from ..utils.parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop

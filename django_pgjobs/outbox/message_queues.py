@@ -12,10 +12,10 @@ from typing import Any, Final
 from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
-from ..definitions.attempts.faults import blame
-from ..parsing import Duration
+from ..handler.faults import blame
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..schema.faults import Fault
+from ..utils.parsing import Duration
 from .deadlines import (
     DEFAULT_SECONDS,
     has_time_for,

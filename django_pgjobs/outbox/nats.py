@@ -16,9 +16,9 @@ import nats
 from nats.aio.client import Client
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
-from ..definitions.attempts.faults import blame
-from ..parsing import Duration
+from ..handler.faults import blame
 from ..schema.faults import Fault
+from ..utils.parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop, refusal_error

@@ -25,8 +25,6 @@ from typing import (
 from django.apps import apps
 
 from ..adapters.task_objects import Task, is_task
-from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, Upcaster
 from ..definitions.gates.breakers import Breaker, RetryBudget
 from ..definitions.gates.limits import Limit
@@ -35,8 +33,10 @@ from ..definitions.retries import BackoffPolicy
 from ..definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
 from ..definitions.schedules.tasks import definition_to_declare, read_task_schedule_options
 from ..exceptions import InvalidHandler, InvalidSchedule
-from ..parsing import Duration
-from ..parsing.suggestions import suggest
+from ..handler.chunks import ChunkedJob
+from ..handler.context import JobContext
+from ..utils.parsing import Duration
+from ..utils.parsing.suggestions import suggest
 from .guards.spellings import suggest_option
 from .jobs import ContextJob, Job
 

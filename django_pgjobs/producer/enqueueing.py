@@ -16,17 +16,16 @@ from typing import Any, Final
 
 from django.db import connections, transaction
 
+from ..arguments.dict_order import describe_key_order
+from ..arguments.inputs import encode_call
+from ..arguments.safe_text import mark_arguments, may_have_safe_text
 from ..conf import get_settings
-from ..definitions.arguments.dict_order import describe_key_order
-from ..definitions.arguments.files import offload
-from ..definitions.arguments.inputs import encode_call
-from ..definitions.arguments.safe_text import mark_arguments, may_have_safe_text
-from ..definitions.attempts.persistence import is_in_transaction
-from ..definitions.attempts.reruns import meta_with_requested_start
 from ..definitions.definition import JobDefinition
+from ..definitions.files import offload
 from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..parsing.tenants import SMALLEST_HASH, HashedTenant
+from ..handler.persistence import is_in_transaction
+from ..handler.reruns import meta_with_requested_start
 from ..schema.job_columns import DECLARED, carried_fields
 from ..schema.mail_names import EMAIL_JOBS
 from ..shards import on_shard
@@ -36,6 +35,7 @@ from ..store.enqueue import (
     find_unfinished,
     key_gate,
 )
+from ..utils.parsing.tenants import SMALLEST_HASH, HashedTenant
 from .enqueue_requests import EnqueueRequest
 from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_copy
 from .guards.secrets import check_meta_for_secrets, protect_arguments

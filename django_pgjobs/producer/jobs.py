@@ -27,16 +27,16 @@ from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db import connections
 
 from ..adapters.type_variables import TypeVar
+from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..conf import get_settings
-from ..definitions.arguments.payloads import describe_invalid_arguments, encode_payload
-from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload, JobNotFound
-from ..parsing import plain_label, short_repr
+from ..handler.context import JobContext
 from ..shards import ask_for
 from ..store.enqueue import NewJob
 from ..store.keys import find_by_key
+from ..utils.parsing import plain_label, short_repr
 from .batches import write_batch
 from .enqueueing import enqueue_all, enqueue_one, new_job
 from .guards import spellings

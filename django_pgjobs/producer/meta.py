@@ -11,16 +11,16 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ..arguments.dict_order import meta_with_key_order
+from ..arguments.payloads import encode, encode_payload
+from ..arguments.safe_text import Marks
 from ..conf import PgJobsSettings, find_function
-from ..definitions.arguments.dict_order import meta_with_key_order
-from ..definitions.arguments.payloads import encode, encode_payload
-from ..definitions.arguments.safe_text import Marks
-from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext, claimed_meta, running_job
-from ..definitions.attempts.locales import describe_locale
-from ..definitions.attempts.submitted_calls import parent_job
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
+from ..handler.chunks import ChunkedJob
+from ..handler.context import JobContext, claimed_meta, running_job
+from ..handler.locales import describe_locale
+from ..handler.submitted_calls import parent_job
 from ..schema.job_meta import (
     ACTIVE_ZONE,
     ANCESTORS,

@@ -19,7 +19,8 @@ from ..adapters.task_objects import TaskResult, is_task_result
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..exceptions import InvalidOption
-from ..parsing import (
+from ..store.gates.dependencies import Dependency
+from ..utils.parsing import (
     Duration,
     ParseError,
     parse_datetime,
@@ -29,9 +30,8 @@ from ..parsing import (
     plain_label,
     short_repr,
 )
-from ..parsing.suggestions import SYNONYMS
-from ..parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
-from ..store.gates.dependencies import Dependency
+from ..utils.parsing.suggestions import SYNONYMS
+from ..utils.parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
 from .guards.spellings import suggest_option
 from .handles.enqueued import Batch, EnqueuedJob
 

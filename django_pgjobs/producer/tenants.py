@@ -12,23 +12,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from ..arguments.payloads import encode
+from ..arguments.safe_text import meta_for_new_form
 from ..conf import get_settings
-from ..definitions.arguments.encryption import (
+from ..definitions.definition import JobDefinition
+from ..definitions.files import read_files, referenced_files, write_files
+from ..definitions.privacy.encryption import (
     decrypt_arguments,
     encrypt_arguments,
     encrypted_names,
 )
-from ..definitions.arguments.files import read_files, referenced_files, write_files
-from ..definitions.arguments.payloads import encode
-from ..definitions.arguments.safe_text import meta_for_new_form
-from ..definitions.attempts.submitted_calls import parent_job
-from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
+from ..handler.submitted_calls import parent_job
 from ..schema.job_meta import parse_meta
 from ..store.enqueue import NewJob
+from ..utils.parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
 from .options import current_tenant
 
 

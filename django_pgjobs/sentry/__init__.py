@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from ..adapters import Assumption
 from ..conf import get_settings
-from ..observers import observing
+from ..utils.observers import observing
 from .marks import IS_REPORTED
 
 if TYPE_CHECKING:

@@ -12,14 +12,14 @@ from django.conf import settings as project
 from sentry_sdk.crons import capture_checkin
 
 from ..conf import get_settings
-from ..definitions.attempts.context import JobContext
+from ..cron.expressions import split_cron_fields
+from ..cron.fields import DAY, FIELDS, WEEKDAY
+from ..cron.timetables import CronTimetable, read_timetable
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..definitions.retries import Backoff
 from ..definitions.schedules.declaration import ScheduleOptions
-from ..definitions.schedules.expressions import split_cron_fields
-from ..definitions.schedules.fields import DAY, FIELDS, WEEKDAY
-from ..definitions.schedules.timetables import CronTimetable, read_timetable
+from ..handler.context import JobContext
 
 _LONGEST_SLUG: Final = 50
 _MINUTE: Final = timedelta(minutes=1)

@@ -18,9 +18,9 @@ from typing import Any, Final
 import sentry_sdk
 from sentry_sdk.scope import Scope, use_isolation_scope, use_scope
 
-from ..definitions.attempts.context import JobContext, claimed_meta
-from ..observers import observed_by, observing
+from ..handler.context import JobContext, claimed_meta
 from ..schema.job_meta import SENTRY_TRACE
+from ..utils.observers import observed_by, observing
 from .check_ins import check_in
 from .marks import IS_EXPECTED, IS_REPORTED
 from .scrubbing import IS_PRIVATE, SCRUBBING, install_scrubbers, mark_private

@@ -1,4 +1,4 @@
--- alerts/take_alerts: acquire or renew the lease on the alerts, and read their state; see alerts/watcher.py.
+-- alerts/take_alerts: acquire or renew the lease on the alerts, and read their state; see monitoring/alerts/watcher.py.
 --
 -- watcher_id  text      unique for each process start
 -- term        interval  how long the lease lasts without renewal
@@ -41,7 +41,7 @@ WHERE NOT EXISTS (SELECT FROM taken)
 --
 -- watcher_id  text      the process that took the lease
 -- term        interval  how long the lease lasts from now; zero gives it up
--- state       jsonb     see alerts/ledger.py
+-- state       jsonb     see monitoring/alerts/ledger.py
 --
 -- Returns one row with `id` if the state was stored.
 -- Locks   the row of pgjobs_alerts, until commit.

@@ -15,9 +15,9 @@ from django.core.exceptions import SynchronousOnlyOperation
 
 from ..adapters.task_objects import TaskResult
 from ..exceptions import JobNotFound, ShardUnavailable
-from ..parsing import parse_id
 from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job, unwrap_job_id
 from ..producer.web_requests import find_request_record
+from ..utils.parsing import parse_id
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
 register = template.Library()

@@ -10,7 +10,7 @@ from django.templatetags import i18n
 from django.utils.functional import lazy
 from django.utils.safestring import SafeString
 
-from ..translation import context_for
+from ..utils.translation import context_for
 
 register = template.Library()
 

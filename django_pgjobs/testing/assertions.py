@@ -15,11 +15,11 @@ from django.db.models import F, QuerySet
 from django.db.models.expressions import RawSQL
 
 from ..adapters.task_objects import Task, get_task_definition, is_task, options_from_using
+from ..arguments.payloads import encode_value
+from ..arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped
 from ..conf import get_settings
-from ..definitions.arguments.encryption import stored_arguments
-from ..definitions.arguments.payloads import encode_value
-from ..definitions.arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped
 from ..definitions.django_tasks import DjangoTaskDefinition
+from ..definitions.privacy.encryption import stored_arguments
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
 from ..models import ActiveJob, JobQuerySet

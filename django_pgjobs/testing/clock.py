@@ -22,9 +22,9 @@ from django.db.models.functions import Cast
 
 from ..adapters.task_objects import Task, is_task, possible_job_names
 from ..conf import get_connection, get_settings
-from ..definitions.attempts.uids import derive_uid, epoch_microseconds
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
+from ..handler.uids import derive_uid, epoch_microseconds
 from ..maintenance.cron.scheduler import Scheduler
 from ..models import (
     ActiveJob,
@@ -41,7 +41,6 @@ from ..models import (
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation, Ticket
 from ..models.job_names import JobPause
 from ..models.steps import JobMessage, JobStep
-from ..parsing import Duration, parse_duration
 from ..producer.guards.quotas import may_have_quotas
 from ..producer.jobs import JobRequest
 from ..schema.gate_names import LIMIT
@@ -50,6 +49,7 @@ from ..shards import ask_each, selected_shards
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import read_clock
 from ..store.quotas import count_backlogs, count_pending_jobs
+from ..utils.parsing import Duration, parse_duration
 from .frozen_clock import stopwatch
 from .session import CallersSession
 

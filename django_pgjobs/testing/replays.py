@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import NoReturn
 
-from ..definitions.attempts.context import JobContext, has_seen_stop
-from ..definitions.steps.journal import Journal
+from ..handler.context import JobContext, has_seen_stop
+from ..handler.steps.journal import Journal
 from ..store.steps import Step
 
 

@@ -9,9 +9,9 @@ from django.db import connections
 from django.utils import timezone
 
 from ..adapters.task_objects import Task, explain_other_backend, is_task, runs_as_job
-from ..administration.operations import cancel
 from ..conf import get_connection, get_settings
 from ..models import ActiveJob, CompletedJob
+from ..operations.actions import cancel
 from ..producer.jobs import JobRequest
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus, Outcome

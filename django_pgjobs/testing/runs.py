@@ -19,21 +19,21 @@ from typing import Any, Final, Literal
 from .. import signals
 from ..adapters.task_objects import Task
 from ..conf import get_shards
-from ..definitions.arguments.encryption import read_arguments
-from ..definitions.attempts.context import JobContext, has_seen_stop
-from ..definitions.attempts.errors import WORKER_FRAME_PATHS
-from ..definitions.attempts.results import read_result
+from ..definitions.privacy.encryption import read_arguments
 from ..definitions.registry import registry
-from ..definitions.steps.journal import Journal
 from ..exceptions import AttemptError, InvalidPayload, LeaseLost, StorageUnavailable, UnknownJob
+from ..handler.context import JobContext, has_seen_stop
+from ..handler.errors import WORKER_FRAME_PATHS
+from ..handler.results import read_result
+from ..handler.steps.journal import Journal
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
-from ..parsing.errors import shorten
 from ..producer.handles.enqueued import get_job
 from ..producer.jobs import Job, JobRequest
 from ..shards import ask_for, selected_shards
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
+from ..utils.parsing.errors import shorten
 from ..worker.attempts import Attempt
 from .assertions import as_request
 from .clock import undo_double_counting

@@ -31,12 +31,12 @@ from psycopg.pq import TransactionStatus
 
 from .. import signals
 from ..conf import PgJobsSettings
-from ..definitions.attempts.timeouts import uninterruptible
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.process_hooks import call_hooks
 from ..definitions.registry import Registry
 from ..definitions.retries import longest_backoff
-from ..definitions.steps.records import bind_to_step
+from ..handler.steps.records import bind_to_step
+from ..handler.timeouts import uninterruptible
 from ..maintenance.children import sweep_children
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
@@ -44,7 +44,6 @@ from ..maintenance.unblocking.breakers import BreakerKeeper
 from ..maintenance.unblocking.pauses import PauseKeeper
 from ..maintenance.unblocking.steps import Resumer, WaitSweeper
 from ..models import ActiveJob
-from ..script_prefix import apply_script_prefix
 from ..states import JobStatus, Outcome
 from ..store.breakers import list_holders
 from ..store.by_name import Pick, claim_jobs_by_name, list_next_jobs
@@ -52,6 +51,7 @@ from ..store.claim import list_queues, mark_capped_jobs, stage_jobs
 from ..store.connections.sessions import Session
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
+from ..utils.script_prefix import apply_script_prefix
 from ..worker.attempts import Attempt, Submission
 from ..worker.claim.picker import Picked
 from ..worker.claim.queue_order import QueueOrder

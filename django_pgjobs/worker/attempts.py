@@ -20,12 +20,12 @@ from typing import Any, Final
 
 from django.dispatch import Signal
 
-from ..definitions.arguments.encryption import has_encrypted
-from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext, StopReason
-from ..definitions.attempts.lifecycle import Lifecycle
-from ..definitions.attempts.output import OutputSink
 from ..definitions.definition import JobDefinition
+from ..definitions.privacy.encryption import has_encrypted
+from ..handler.chunks import ChunkedJob
+from ..handler.context import JobContext, StopReason
+from ..handler.lifecycle import Lifecycle
+from ..handler.output import OutputSink
 from ..schema.job_columns import CONTEXT, carried_columns
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob

@@ -14,9 +14,9 @@ from typing import Final
 
 from django.db import connections
 
-from ..administration.cron.declared_schedules import list_unsynced
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
+from ..operations.schedules.declared_schedules import list_unsynced
 from ..shards import on_shard
 from ..store.execute import WorkerId
 from ..store.monitoring.workers import read_vitals, record_unsynced_schedules

@@ -18,9 +18,9 @@ from time import monotonic
 from typing import Final
 
 from ..conf import PgJobsSettings
-from ..definitions.attempts.output import OutputSink
 from ..definitions.pools import THREADS
 from ..definitions.registry import Registry
+from ..handler.output import OutputSink
 from ..store.claim import ClaimedJob
 from ..store.connections.sessions import EnvironmentSession, Session, SessionOptions
 from ..store.execute import WorkerId

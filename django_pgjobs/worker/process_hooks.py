@@ -12,7 +12,7 @@ from typing import Final
 from django.db import connections
 
 from ..definitions.process_hooks import call_hooks, pending_hooks
-from ..script_prefix import apply_script_prefix
+from ..utils.script_prefix import apply_script_prefix
 from .frames import stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -8,12 +8,12 @@ import psycopg
 from django.db import connections
 from django.utils import translation
 
-from ..administration.access.grants import (
+from ..conf import PgJobsSettings, get_settings
+from ..operations.access.grants import (
     explain_missing_policies,
     explain_stale_grants,
     list_missing_worker_grants,
 )
-from ..conf import PgJobsSettings, get_settings
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.roles import may_maintain
 from .outages import describe

@@ -13,7 +13,7 @@ from typing import Final
 from django.urls import get_resolver
 from django.utils import autoreload
 
-from ..definitions.attempts.errors import error_chain
+from ..handler.errors import error_chain
 
 #: Enough seconds to send an email, and few enough for the developer who is waiting.
 _RELOAD_TIMEOUT: Final = 2.0

@@ -19,11 +19,11 @@ from django.db import DatabaseError, connections
 
 from ..adapters.django import explain_changed_internals
 from ..adapters.versions import explain_untested
-from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES, THREADS
 from ..definitions.registry import Registry, registry
+from ..operations.schedules.declared_schedules import list_unsynced, synchronize
 from ..shards import on_shard
 from ..store.connections.backends import read_pool_sizes
 from ..store.connections.poolers import is_direct

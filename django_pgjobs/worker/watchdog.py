@@ -23,7 +23,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from ..script_prefix import apply_script_prefix
+from ..utils.script_prefix import apply_script_prefix
 
 logger = logging.getLogger("django_pgjobs.worker")
 

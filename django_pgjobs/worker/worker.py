@@ -27,9 +27,9 @@ from random import Random, SystemRandom
 from time import monotonic, perf_counter
 from typing import ClassVar, Final
 
-from ..definitions.attempts.context import StopReason
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
+from ..handler.context import StopReason
 from ..sentry import require_scrubbing
 from ..store.claim import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id

@@ -6,7 +6,7 @@ import logging
 import threading
 
 from django_pgjobs import job
-from django_pgjobs.definitions.attempts.timeouts import uninterruptible
+from django_pgjobs.handler.timeouts import uninterruptible
 from django_pgjobs.worker.run.connections.reuse import _idle
 from django_pgjobs.worker.run.stopping.deadlines import Alarm
 

@@ -16,7 +16,7 @@ from django.contrib.auth.models import Group
 from psycopg_pool import AsyncConnectionPool
 
 from django_pgjobs import JobContext, job
-from django_pgjobs.definitions.attempts.timeouts import uninterruptible
+from django_pgjobs.handler.timeouts import uninterruptible
 from tests.acceptance.jobs import LONGEST, wait_until_true
 from tests.ledger import note
 

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
+from django_pgjobs.operations import actions
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.acceptance.jobs import (
     blocking_async,
@@ -77,7 +77,7 @@ def test_cancelling_a_job_cancels_its_handler_alone(processes, tmp_path):
     for job_id in jobs:
         processes.wait_for_start(job_id)
 
-    operations.cancel(None, jobs[1:2])
+    actions.cancel(None, jobs[1:2])
     processes.wait_for_status(jobs[1], "cancelled")
 
     assert outcomes_of(processes, jobs[1]) == ["cancelled"]

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration.operations.workers import (
+from django_pgjobs.operations.actions.workers import (
     drain_worker,
     resume_worker,
     run_jobs_of,

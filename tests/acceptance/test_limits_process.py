@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.administration import operations
 from django_pgjobs.models import TenantConfig
+from django_pgjobs.operations import actions
 from tests.acceptance.jobs import HOUR, gated, put_off, quick
 from tests.tiers import sample
 
@@ -75,8 +75,8 @@ def test_after_a_pause_nothing_starts_until_the_queue_is_resumed(processes):
     before = quick.using(queue="slow").enqueue()
     processes.wait_for_status(before.id, "completed")
 
-    assert operations.pause(None, "slow")
-    assert not operations.pause(None, "slow")
+    assert actions.pause(None, "slow")
+    assert not actions.pause(None, "slow")
     held = quick.using(queue="slow").enqueue()
     # Each worker has looked at both queues several times by the time these have run.
     for _ in range(20):
@@ -84,5 +84,5 @@ def test_after_a_pause_nothing_starts_until_the_queue_is_resumed(processes):
         processes.wait_for_status(marker.id, "completed")
 
     assert processes.status_of(held.id) == "pending"
-    assert operations.resume(None, "slow")
+    assert actions.resume(None, "slow")
     processes.wait_for_status(held.id, "completed")

@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.models import ActiveJob, BulkAct
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.filters import UnsuccessfulFilter
 from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fixtures.workers import wait_until

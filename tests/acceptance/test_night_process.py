@@ -17,10 +17,10 @@ from django.core.management import call_command
 from django.urls import reverse
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.operations.queues import set_target
 from django_pgjobs.maintenance.inspector import Inspector
-from django_pgjobs.observability.database import server_checks
+from django_pgjobs.monitoring.database import server_checks
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.actions.queues import set_target
 from tests.acceptance.jobs import bill, call_back, gated, quick
 from tests.fixtures.workers import wait_until
 
@@ -85,7 +85,7 @@ def test_the_night(processes, says, fix, tmp_path):
 
     # A queue is paused and forgotten.
     set_target(None, "default", timedelta(seconds=1))
-    operations.pause(None, "default")
+    actions.pause(None, "default")
     quick.enqueue()
     says("'default'", "paused", "1 job")
     fix("Resume default…", "Resume queue")

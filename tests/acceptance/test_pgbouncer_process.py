@@ -9,8 +9,8 @@ import psycopg
 import pytest
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
 from django_pgjobs.models import CronSchedule, TenantConfig
+from django_pgjobs.operations import actions
 from tests.acceptance.jobs import gated, gated_in_transaction, quick, quick_pair
 from tests.fixtures.database import url_of
 from tests.fixtures.pgbouncer import session_state
@@ -61,7 +61,7 @@ def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_pat
 
     # And those that the schedule has fired meanwhile.
     wait_until(lambda: len(pooled.events("end")) >= 191, "the jobs run")
-    operations.cancel(None, [held.id], reason="enough")
+    actions.cancel(None, [held.id], reason="enough")
     gate.touch()
 
     pooled.wait_until_empty()

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from django_pgjobs.administration import operations
-from django_pgjobs.definitions.arguments.payloads import not_stored_reason
+from django_pgjobs.arguments.payloads import not_stored_reason
+from django_pgjobs.operations import actions
 from django_pgjobs.worker.pools.process import KillReason
 from tests.acceptance.jobs import (
     crash_apart,
@@ -187,7 +187,7 @@ def test_a_cancelled_handler_is_notified_and_killed_if_it_keeps_running(processe
     job = hold_interpreter.enqueue(gate=str(tmp_path / "gate"))
     pid = processes.wait_for_start(job.id)
 
-    operations.cancel(None, [job.id])
+    actions.cancel(None, [job.id])
 
     processes.wait_for_status(job.id, "cancelled")
     wait_until(lambda: is_gone(pid), "the process is gone")
@@ -203,7 +203,7 @@ def test_a_handler_sees_that_its_job_was_cancelled(processes):
     job = until_cancelled_apart.enqueue()
     processes.wait_for_start(job.id)
 
-    operations.cancel(None, [job.id])
+    actions.cancel(None, [job.id])
 
     processes.wait_for_status(job.id, "cancelled")
     assert len(processes.events("end")) == 1

@@ -10,14 +10,14 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import monitoring
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.management.commands.pgjobs_worker import Command, _choose_maintenance
 from django_pgjobs.management.worker_process import MaintenanceMode
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from tests import factories
 from tests.acceptance.jobs import quick
-from tests.administration.schedule_code import code
 from tests.fixtures.workers import running_processes, wait_until
+from tests.operations.schedule_code import code
 from tests.security.roles import granted, site
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
 from tests.acceptance.jobs import quick
 from tests.chaos.proxy import Proxy
 from tests.fixtures.workers import wait_until

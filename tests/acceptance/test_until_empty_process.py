@@ -9,7 +9,7 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
-from django_pgjobs.administration import operations
+from django_pgjobs.operations import actions
 from tests.acceptance.jobs import enqueue_late, gated_apart, quick
 from tests.app.jobs import fail, noop
 from tests.fixtures.workers import wait_until
@@ -22,7 +22,7 @@ def test_a_worker_ends_when_no_job_is_left_that_could_run_now(processes):
     enqueue_many(quick.prepare(number=number) for number in range(500))
     enqueue_late.enqueue()
     later = noop.using(delay=timedelta(hours=1)).enqueue()
-    operations.pause(None, "paused")
+    actions.pause(None, "paused")
     paused = noop.using(queue="paused").enqueue()
 
     worker = processes.start("pgjobs_worker", "--until-empty")

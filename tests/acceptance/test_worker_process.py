@@ -14,8 +14,8 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
 from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.operations import actions
 from tests.acceptance.jobs import (
     gated,
     gated_apart,
@@ -127,7 +127,7 @@ def test_a_running_job_sees_its_cancellation_before_the_next_heartbeat(processes
     processes.worker(durations=SELDOM)
     processes.wait_for_start(job.id)
 
-    operations.cancel(None, [job.id], reason="enough")
+    actions.cancel(None, [job.id], reason="enough")
 
     processes.wait_for_status(job.id, "cancelled")
     processes.check_invariants([job.id])

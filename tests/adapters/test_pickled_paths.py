@@ -7,15 +7,24 @@ from pkgutil import resolve_name
 
 import pytest
 
-from django_pgjobs.parsing.tenants import HashedTenant, tenant_number
-from django_pgjobs.producer.handles import enqueued, job_states
+from django_pgjobs.handler.results import Misfit
+from django_pgjobs.producer.handles import job_states
+from django_pgjobs.utils.parsing.tenants import HashedTenant, tenant_number
 
 pytestmark = pytest.mark.quick
 
 
-@pytest.mark.parametrize("cls", [enqueued.Batch, enqueued.EnqueuedJob, job_states.JobState])
-def test_a_pickle_finds_the_class_of_a_handle(cls):
-    assert resolve_name(f"django_pgjobs.producer.enqueued:{cls.__name__}") is cls
+def test_a_pickle_finds_the_class_of_a_handles_state():
+    assert resolve_name("django_pgjobs.producer.enqueued:JobState") is job_states.JobState
+
+
+def test_a_result_that_does_not_fit_is_pickled_by_its_stored_path():
+    misfit = Misfit("A field is missing.", {"net": 3})
+
+    data = pickle.dumps(misfit)
+
+    assert pickle.loads(data) == misfit  # noqa: S301 - our own
+    assert b"django_pgjobs.definitions.attempts.results" in data
 
 
 def test_a_pickled_tenant_keeps_its_key():

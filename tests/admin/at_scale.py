@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.admin.common import tenancy, timeouts
-from django_pgjobs.administration.bulk import previews
+from django_pgjobs.operations.bulk import previews
 from tests.admin.costs import budget_of, cost_of
 from tests.night import Night
 

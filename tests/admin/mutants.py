@@ -33,7 +33,7 @@ class Mutant(NamedTuple):
     killer: str
 
 
-ARGUMENTS = "administration/access/test_tenant_arguments.py::test_"
+ARGUMENTS = "operations/access/test_tenant_arguments.py::test_"
 BATCHES = "admin/test_cancelled_batches.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
 BUTTONS = "admin/test_tenant_buttons.py::test_"
@@ -90,7 +90,7 @@ MUTANTS = {
         BATCHES + "a_user_from_whom_jobs_are_hidden_cannot_cancel_a_batch",
     ),
     "a replay of another tenant's workflow": Mutant(
-        "administration/operations/rescheduling.py",
+        "operations/actions/rescheduling.py",
         "ids_in_tenant_scope(actor, [wanted])",
         "[wanted]",
         REPAIRS + "a_replay_needs_the_permission_and_the_tenant",
@@ -156,13 +156,13 @@ MUTANTS = {
         TRENDS + "percentiles_cover_the_visible_completed_jobs",
     ),
     "enqueueing for another tenant": Mutant(
-        "administration/operations/enqueueing.py",
+        "operations/actions/enqueueing.py",
         "if not may_access_tenant(actor, tenant):",
         "if False:",
         NAMES + "a_limited_user_enqueues_only_for_their_tenants",
     ),
     "an argument that names another tenant": Mutant(
-        "administration/access/tenants.py",
+        "operations/access/tenants.py",
         "tenant == 0 or may_access_tenant(actor, tenant)",
         "True",
         ARGUMENTS + "another_tenant_is_refused",
@@ -177,19 +177,19 @@ MUTANTS = {
         "worker/stages/limits.py",
         "or job.job_name in definitions]",
         "or job.job_name in definitions if job.id not in claim.refusals]",
-        "administration/operations/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
+        "operations/actions/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
     ),
     "moving jobs of another tenant": Mutant(
-        "administration/operations/moves.py",
+        "operations/actions/moves.py",
         "ids_in_tenant_scope(actor, wanted)",
         "wanted",
-        "administration/operations/test_moves.py::test_jobs_of_other_tenants_are_skipped",
+        "operations/actions/test_moves.py::test_jobs_of_other_tenants_are_skipped",
     ),
     "moving an encrypted argument into plain text": Mutant(
-        "administration/renaming.py",
+        "operations/renaming.py",
         "raise _Refused(UNENCRYPTED)",
         "pass",
-        "administration/operations/test_moves.py::test_encrypted_arguments_stay_encrypted",
+        "operations/actions/test_moves.py::test_encrypted_arguments_stay_encrypted",
     ),
     "error messages in a search without the permission": Mutant(
         "admin/jobs/search_terms.py",
@@ -222,7 +222,7 @@ MUTANTS = {
         TOTALS + "totals_need_the_permission_of_their_list",
     ),
     "a tenant's string key without the permission to view payloads": Mutant(
-        "observability/tenant_keys.py",
+        "monitoring/tenant_keys.py",
         "(key and shows_payloads)",
         "key",
         "admin/test_tenant_keys.py::test_a_string_key_needs_the_permission_to_view_payloads",
@@ -348,19 +348,19 @@ MUTANTS = {
         PAUSES + "a_user_of_one_tenant_sees_no_reason",
     ),
     "late jobs of other tenants": Mutant(
-        "observability/status/health.py",
+        "monitoring/status/health.py",
         "walked=COUNT_AT_MOST, tenants=tenants",
         "walked=COUNT_AT_MOST",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
     "failing jobs of other tenants": Mutant(
-        "observability/status/health.py",
+        "monitoring/status/health.py",
         "read_failures(connection, now, tenants)",
         "read_failures(connection, now)",
         "admin/test_tenant_outage.py::test_a_limited_user_sees_only_their_own_failing_jobs",
     ),
     "dead jobs of other tenants": Mutant(
-        "observability/status/health.py",
+        "monitoring/status/health.py",
         "_read_dead_jobs(connection, now, tenants)",
         "_read_dead_jobs(connection, now)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
@@ -474,7 +474,7 @@ MUTANTS = {
         HOLDS + "a_tenants_first_cap_needs_the_permission_to_change_settings_too",
     ),
     "the cap of a tenant that is being moved": Mutant(
-        "administration/operations/tenant_caps.py",
+        "operations/actions/tenant_caps.py",
         "if tenant_id in list_held_tenants(connection):",
         "if False:",
         HOLDS + "the_hold_of_a_move_is_not_the_operators_to_lift",
@@ -492,10 +492,10 @@ MUTANTS = {
         "admin/overview/test_remedies.py::test_deleting_dead_jobs_needs_its_own_permission",
     ),
     "a lock's holder for a user of one tenant": Mutant(
-        "observability/jobs/lock_waits.py",
+        "monitoring/jobs/lock_waits.py",
         "if is_limited:",
         "if False:",
-        "observability/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
+        "monitoring/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
     ),
     "a form that acts twice": Mutant(
         "admin/common/base.py",

@@ -7,9 +7,9 @@ from django.contrib import admin
 
 from django_pgjobs import enqueue_batch, get_job
 from django_pgjobs.admin.gates import batch_actions
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.operations import batches
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobBatch
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.actions import batches
 from tests import factories
 
 from .conftest import messages_of, url

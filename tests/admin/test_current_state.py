@@ -11,10 +11,10 @@ from django.utils import timezone
 from django.utils.html import strip_tags
 
 from django_pgjobs.admin.common.markup import clock
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.models import BulkAct
 from django_pgjobs.models.internal import MaintenanceLeader
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.filters import UnfinishedFilter
 from tests import factories
 from tests.admin.conftest import messages_of, url
 from tests.night import ADMIN

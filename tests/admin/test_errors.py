@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 from django.test import override_settings
 
-from django_pgjobs.administration.operations.mutes import mute
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
+from django_pgjobs.operations.actions.mutes import mute
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, messages_of, url
 from tests.suite_settings import base_settings

@@ -6,10 +6,10 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.alerts.ledger import _redacted
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health_data
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.alerts.ledger import _redacted
+from django_pgjobs.monitoring.status.health import read_health_data
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.schema.gate_names import gate_label
 from django_pgjobs.store.monitoring.lists import list_tenants
 from tests import factories

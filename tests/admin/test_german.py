@@ -11,11 +11,11 @@ from django.db import connection
 from django.urls import reverse
 from django.utils import translation
 
-from django_pgjobs.administration import bulk, operations
-from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.definitions.gates.breakers import due_change
 from django_pgjobs.models import AuditEntry, Breaker, BulkAct
-from django_pgjobs.observability.jobs.holds import translate_breaker_reason
+from django_pgjobs.monitoring.jobs.holds import translate_breaker_reason
+from django_pgjobs.operations import actions, bulk
+from django_pgjobs.operations.filters import UnsuccessfulFilter
 from django_pgjobs.store.breakers import read_breakers
 from tests import factories
 from tests.admin.conftest import url
@@ -41,7 +41,7 @@ def night():
     """Leave a job in each state, a paused queue, an unresponsive worker and an open breaker."""
     an_hour_ago = factories.server_now() - timedelta(hours=1)
     factories.pending_job(queue_name="email", scheduled_at=an_hour_ago, tenant_id=7)
-    operations.pause(None, "email", reason="Umzug")
+    actions.pause(None, "email", reason="Umzug")
     factories.JobWorkerFactory(heartbeat_at=an_hour_ago, running=1)
     factories.CronScheduleFactory(next_run_at=an_hour_ago)
     factories.LimitFactory()

@@ -10,8 +10,8 @@ import pytest
 from django.contrib import admin
 from django.contrib.auth.models import Group
 
-from django_pgjobs.administration.access.groups import GROUPS, make_groups
 from django_pgjobs.models import QueueConfig
+from django_pgjobs.operations.access.groups import GROUPS, make_groups
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.night import ADMIN, Night

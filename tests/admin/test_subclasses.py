@@ -11,8 +11,8 @@ from django.urls import path
 from django_pgjobs import Limit, models
 from django_pgjobs.operations import change_limit
 from tests import factories
+from tests.monitoring.backlogs import blocked
 from tests.night import ADMIN
-from tests.observability.backlogs import blocked
 
 pytestmark = pytest.mark.django_db
 

@@ -11,17 +11,17 @@ from django.utils.html import strip_tags
 
 from django_pgjobs import tenant_number
 from django_pgjobs.admin.quotas import QuotaAdmin
-from django_pgjobs.administration.tenant_names import replace_hashed_ids
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import JobWorker, Quota
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
+from django_pgjobs.operations.tenant_names import replace_hashed_ids
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.admin.costs import cost_of
 from tests.admin.navigation import page_of
+from tests.monitoring.backlogs import SECOND, ago, running_for, site
+from tests.monitoring.findings import output_of
 from tests.night import ADMIN
-from tests.observability.backlogs import SECOND, ago, running_for, site
-from tests.observability.findings import output_of
 
 __all__ = ["site"]
 

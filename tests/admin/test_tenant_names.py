@@ -16,14 +16,14 @@ from django.test.utils import CaptureQueriesContext, isolate_apps
 from django.utils.functional import SimpleLazyObject
 
 from django_pgjobs import ScheduleOptions, monitoring, operations, tenant_number
-from django_pgjobs.administration import tenant_names
 from django_pgjobs.checks import check_stored_schedules
 from django_pgjobs.conf import get_settings, get_shards
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
-from django_pgjobs.observability.jobs.obstacles import explain_jobs_ahead
-from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
-from django_pgjobs.observability.status.problems import Kind, build_problem, with_tenant_names
+from django_pgjobs.monitoring.jobs.obstacles import explain_jobs_ahead
+from django_pgjobs.monitoring.status.health import read_health, read_problems_of_tenants
+from django_pgjobs.monitoring.status.problems import Kind, build_problem, with_tenant_names
+from django_pgjobs.operations import tenant_names
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories

@@ -14,13 +14,13 @@ from django_pgjobs.admin import tenant_pages
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import JobAttempt
-from django_pgjobs.observability.status import health, lateness
+from django_pgjobs.monitoring.status import health, lateness
 from django_pgjobs.store.monitoring import lists
 from tests import factories
 from tests.admin.conftest import url
 from tests.admin.navigation import next_of, page_of
+from tests.monitoring.backlogs import ago, blocked, failing, problems_of, set_up_site
 from tests.night import ADMIN
-from tests.observability.backlogs import ago, blocked, failing, problems_of, set_up_site
 
 pytestmark = pytest.mark.django_db
 

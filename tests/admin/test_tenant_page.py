@@ -8,10 +8,10 @@ from django.contrib.auth.models import Group
 from django_pgjobs import operations
 from django_pgjobs.admin import tenant_search
 from django_pgjobs.admin.common import timeouts
-from django_pgjobs.administration import tenant_names
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import Quota
+from django_pgjobs.operations import tenant_names
 from tests import factories
 from tests.admin.conftest import noop, url
 from tests.admin.navigation import next_of, page_of

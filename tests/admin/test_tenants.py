@@ -15,12 +15,6 @@ from django.urls import reverse
 from django.utils import translation
 
 from django_pgjobs.admin.common import timeouts
-from django_pgjobs.administration import bulk, operations
-from django_pgjobs.administration.access.audit import audit_origin, record
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
-from django_pgjobs.administration.operations import schedules
-from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
 from django_pgjobs.models import (
     ActiveJob,
@@ -30,7 +24,13 @@ from django_pgjobs.models import (
     JobWorker,
     TenantConfig,
 )
-from django_pgjobs.observability.diagnosis import diagnose_row
+from django_pgjobs.monitoring.diagnosis import diagnose_row
+from django_pgjobs.operations import actions, bulk
+from django_pgjobs.operations.access.audit import audit_origin, record
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions import schedules
+from django_pgjobs.operations.actions.rescheduling import reschedule
+from django_pgjobs.operations.filters import UnfinishedFilter, UnsuccessfulFilter
 from tests import factories
 from tests.admin.conftest import url
 from tests.admin.rows import ADMINS, jobs_of, worker
@@ -131,15 +131,15 @@ def test_actions_skip_jobs_of_others(limited):
     before = others()
 
     reschedule(limited, unfinished)
-    operations.cancel(limited, unfinished)
-    operations.cancel_matching(limited, UnfinishedFilter(all=True))
-    operations.cancel_matching(limited, UnfinishedFilter(tenant=OTHER))
-    operations.redrive(limited, finished)
-    operations.redrive_matching(limited, UnsuccessfulFilter(all=True))
+    actions.cancel(limited, unfinished)
+    actions.cancel_matching(limited, UnfinishedFilter(all=True))
+    actions.cancel_matching(limited, UnfinishedFilter(tenant=OTHER))
+    actions.redrive(limited, finished)
+    actions.redrive_matching(limited, UnsuccessfulFilter(all=True))
 
     assert others() == before
-    assert operations.count_matching(limited, UnsuccessfulFilter()) == 0
-    assert operations.count_matching(limited, UnsuccessfulFilter(tenant=OTHER)) == 0
+    assert actions.count_matching(limited, UnsuccessfulFilter()) == 0
+    assert actions.count_matching(limited, UnsuccessfulFilter(tenant=OTHER)) == 0
     assert {tuple(entry.tenants) for entry in AuditEntry.objects.all()} == {(OWN,), (OTHER,)}
 
 
@@ -154,8 +154,8 @@ def test_what_all_tenants_share_is_out_of_reach(limited):
     other = factories.CronScheduleFactory(tenant_id=OTHER)
 
     for action in (
-        lambda: operations.pause(limited, "email"),
-        lambda: operations.open_breaker(limited, "bank"),
+        lambda: actions.pause(limited, "email"),
+        lambda: actions.open_breaker(limited, "bank"),
         lambda: schedules.put_schedule(limited, "tests.noop", name="a", cron="@daily", tenant=8),
     ):
         with pytest.raises(PermissionRequired, match=r"limited to|tenant 8"):
@@ -203,7 +203,7 @@ def test_an_action_that_matched_no_tenant_is_not_shown_to_other_tenants(client):
 
 def test_the_audit_log_export_has_no_actions_of_other_tenants(client):
     for tenant, reason in ((OWN, "ours"), (OTHER, "theirs")):
-        operations.cancel(None, [factories.pending_job(tenant_id=tenant).pk], reason=reason)
+        actions.cancel(None, [factories.pending_job(tenant_id=tenant).pk], reason=reason)
 
     text = client.get("/admin/django_pgjobs/auditentry/", {"csv": 1}).getvalue().decode()
 

@@ -18,9 +18,9 @@ from django.db.models import TextChoices
 from pydantic import BaseModel
 
 from django_pgjobs import Limit
-from django_pgjobs.definitions.arguments.attributes import to_data
-from django_pgjobs.definitions.arguments.codec import _ENCODERS, Typed
-from django_pgjobs.definitions.arguments.typed_text import format_input_text
+from django_pgjobs.arguments.attributes import to_data
+from django_pgjobs.arguments.codec import _ENCODERS, Typed
+from django_pgjobs.arguments.typed_text import format_input_text
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import UnfinishedFilter, cancel_matching, change_limit
 from django_pgjobs.testing import run_jobs

@@ -8,10 +8,10 @@ import pytest
 from django.core.management.base import CommandError
 
 from django_pgjobs import enqueue, job
-from django_pgjobs.administration.operations.erasure import Person, preview
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions.erasure import Person, preview
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.backend.shop_tasks import audit, export, nudge, ship

@@ -20,12 +20,12 @@ from django_pgjobs.adapters.compat import (
     task_backends,
     task_enqueued,
 )
-from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.backend.results import running_result
 from django_pgjobs.backend.tasks import copy_task
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.redrives import redrive_jobs

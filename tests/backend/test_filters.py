@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 from django.db.models import F, Q
 
-from django_pgjobs.definitions.arguments.payloads import ERASED
+from django_pgjobs.arguments.payloads import ERASED
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import cancel

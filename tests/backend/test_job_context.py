@@ -9,7 +9,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from django_pgjobs import JobContext, JobProgress, get_job
 from django_pgjobs.adapters.compat import TaskResultStatus
-from django_pgjobs.definitions.attempts.context import mark_cancelled, reported_progress
+from django_pgjobs.handler.context import mark_cancelled, reported_progress
 from django_pgjobs.operations import cancel
 from django_pgjobs.testing import run_jobs
 from tests.app import export_tasks as tasks

@@ -8,8 +8,8 @@ from django.db import connection, transaction
 from django_pgjobs import Limit, get_job
 from django_pgjobs.adapters.compat import InvalidTask, task_backends, task_enqueued
 from django_pgjobs.backend import PgJobsBackend, PgJobsTask
-from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.declarations import list_declarations
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import PayloadTooLarge
 from django_pgjobs.management.role_script import role_script
 from django_pgjobs.models import ActiveJob, CompletedJob

@@ -9,12 +9,12 @@ from django.utils import timezone
 
 from django_pgjobs import schedule
 from django_pgjobs.adapters.compat import InvalidTask
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidSchedule, OperationError, UnknownJob
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import put_schedule, run_schedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
 from tests.app import tasks
 from tests.app.export_tasks import export, nudge, remind_of_backport

@@ -8,8 +8,7 @@ from datetime import timedelta
 import pytest
 from playwright.sync_api import expect
 
-from django_pgjobs.administration import operations
-from django_pgjobs.operations import force_stop
+from django_pgjobs.operations import actions, force_stop
 from tests import factories
 
 OVERVIEW = "/admin/django_pgjobs/"
@@ -27,7 +26,7 @@ def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     page = visitor.open(OVERVIEW)
     queues = page.locator("#queues")
     queues.get_by_role("link", name="mail").focus()
-    operations.pause(None, "mail")
+    actions.pause(None, "mail")
 
     refresh(page)
 

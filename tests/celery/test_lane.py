@@ -18,9 +18,9 @@ from django_pgjobs import JobContext, enqueue_many, get_job
 from django_pgjobs.celery import consumer, send
 from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.context import running_job
-from django_pgjobs.definitions.attempts.encryption import show_log
+from django_pgjobs.definitions.privacy.encryption import new_key
+from django_pgjobs.handler.context import running_job
+from django_pgjobs.handler.encryption import show_log
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery

@@ -115,7 +115,7 @@ def test_only_deployment_checks_and_workers_need_the_libraries_of_tasks(in_proje
 )
 def test_only_workers_and_erasure_run_the_receivers_of_import_modules(in_project, action):
     program = f"""
-    from django_pgjobs.administration.privacy.task_search import task_parameter_names
+    from django_pgjobs.operations.privacy.task_search import task_parameter_names
     from django_pgjobs.conf import get_settings
     from django_pgjobs.worker.options import WorkerOptions
     from django_pgjobs.worker.worker import Worker

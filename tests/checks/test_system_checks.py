@@ -10,7 +10,7 @@ from django.core.management import CommandError, call_command
 from django.db import connections
 
 from django_pgjobs.checks import check_settings
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from tests.docs.blocks import DOCS, blocks_of
 
 pytestmark = pytest.mark.quick

@@ -15,7 +15,7 @@ from django.core.management import CommandError, call_command
 from django.db import connection
 
 import django_pgjobs
-from django_pgjobs.administration import operations
+from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests.combinations import ledger
 from tests.combinations.client import Client, pick
@@ -175,7 +175,7 @@ class ScenarioPlayer:
     def _cancel(self, began, job):
         """Cancel a job that was unfinished after ``began``. Its parent may have cancelled it."""
         if job:
-            answer = operations.cancel(None, [job])
+            answer = operations.cancel([job])
             if not answer.skipped:
                 was_running = bool(answer.requested)
                 ledger.write("cancel", self.tenant, began=began, job=job, was_running=was_running)
@@ -186,7 +186,7 @@ class ScenarioPlayer:
             # The redrive removes the job's end from the history.
             self.observe()
             began = time()
-            answer = operations.redrive(None, [job])
+            answer = operations.redrive([job])
             for returned in answer.redriven + answer.dependents:
                 ledger.write("redrive", self.tenant, began=began, job=returned, cause=job)
 

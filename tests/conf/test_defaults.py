@@ -13,11 +13,11 @@ from django.utils import translation
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.conf import PgJobsSettings, get_settings
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.retries import retry_duration
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.observability.durations import duration
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.durations import duration
+from django_pgjobs.monitoring.status.health import read_health
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts

@@ -11,13 +11,13 @@ from django.core.management.sql import emit_post_migrate_signal
 from django.db import connection as django_connection
 
 from django_pgjobs import monitoring
-from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import AlertState, EnvironmentMark, Origin
-from django_pgjobs.observability.database.schema import explain_unusable
+from django_pgjobs.monitoring.alerts.watcher import Watcher
+from django_pgjobs.monitoring.database.schema import explain_unusable
 from django_pgjobs.store.origin import Provenance, read_provenance
 from tests import factories
 from tests.night import ADMIN

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import CompletedJob
 from tests.docs.blocks import DOCS, blocks_of
 from tests.fixtures.workers import wait_until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from django_pgjobs.definitions.schedules.timetables import read_timetable
+from django_pgjobs.cron.timetables import read_timetable
 
 
 def next_slot(expression: str, timezone: str, *, after: datetime) -> datetime:

@@ -12,7 +12,7 @@ import pytest
 
 import django_pgjobs
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.arguments.codec import Typed
+from django_pgjobs.arguments.codec import Typed
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload
 

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 from django.core.management import call_command
 
-from tests.alerts.conftest import web
 from tests.docs.tutorial import TUTORIAL, TutorialReader
+from tests.monitoring.alerts.conftest import web
 
 from .blocks import DOCS, blocks_of
 from .reader import wait_for

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.alerts.conftest import smtp
+from tests.monitoring.alerts.conftest import smtp
 
 from .recipes import RecipeReader
 

@@ -17,9 +17,9 @@ import django_pgjobs
 from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CronSchedule, QueueConfig
-from django_pgjobs.observability.database import server_checks
-from django_pgjobs.observability.status.health import read_health
-from django_pgjobs.observability.status.problems import Subject
+from django_pgjobs.monitoring.database import server_checks
+from django_pgjobs.monitoring.status.health import read_health
+from django_pgjobs.monitoring.status.problems import Subject
 from django_pgjobs.states import JobStatus
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -244,7 +244,7 @@ def test_each_entry_with_commands_is_tried():
 @pytest.mark.slow
 def test_each_quoted_message_is_in_the_source():
     package = Path(django_pgjobs.__file__).parent
-    files = [*package.glob("observability/**/*.py"), *package.glob("management/**/*.py")]
+    files = [*package.glob("monitoring/**/*.py"), *package.glob("management/**/*.py")]
     # The fixed parts of each string's first sentence.
     sentences = [
         re.split(r"%\(\w+\)[sd]", node.value.split(". ")[0])

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from tests.alerts.conftest import smtp, web
+from tests.monitoring.alerts.conftest import smtp, web
 from tools.interpreters import find_python
 
 from .blocks import DOCS, blocks_of

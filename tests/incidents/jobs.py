@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 from django_pgjobs import Breaker, JobContext, Limit, job
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.database import server_checks
+from django_pgjobs.monitoring.database import server_checks
 
 # The only threshold that is shortened without a setting. It is ten minutes.
 if "INCIDENT_LONGEST_IDLE" in os.environ:

@@ -11,8 +11,8 @@ from http.server import ThreadingHTTPServer
 import psycopg
 import pytest
 
-from tests.alerts.conftest import Handler, web  # noqa: F401
 from tests.incidents.browser import text_of
+from tests.monitoring.alerts.conftest import Handler, web  # noqa: F401
 
 
 @pytest.fixture

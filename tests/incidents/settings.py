@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 
-from tests.alerts.settings import *  # noqa: F403
+from tests.monitoring.alerts.settings import *  # noqa: F403
 from tests.settings import INSTALLED_APPS, MIDDLEWARE
 from tests.suite_settings import base_settings
 

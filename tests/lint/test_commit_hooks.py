@@ -16,19 +16,19 @@ PACKAGE = Path(__file__).parents[2] / "django_pgjobs"
 
 #: Each function that registers a hook, and what happens if that hook never runs.
 HOOKS = {
-    "administration/operations/cancellations.py: send_cancelled": "The signal isn't sent.",
-    "administration/operations/erasure.py: delete_files_of": "A second erasure deletes the files.",
-    "administration/operations/force_stops.py: force_stop": (
+    "operations/actions/cancellations.py: send_cancelled": "The signal isn't sent.",
+    "operations/actions/erasure.py: delete_files_of": "A second erasure deletes the files.",
+    "operations/actions/force_stops.py: force_stop": (
         "The job is stopped, but this process doesn't end its handler's sessions."
     ),
-    "administration/operations/withdrawn_hooks.py: cancel_waiting_hooks": "The signal isn't sent.",
+    "operations/actions/withdrawn_hooks.py: cancel_waiting_hooks": "The signal isn't sent.",
     "celery/broker/bus_channel.py: _after_commit": "A control message or an event isn't sent.",
     "celery/broker/revoking.py: _mark_on_commit": "A worker stores the revocation's result.",
     "celery/broker/waiting.py: note_revoked": "Nothing: the hook only marks the transaction.",
     "celery/broker/waiting.py: note_sent": "Nothing: the hook only marks the transaction.",
     "celery/lane.py: send": "The job is lost. This is the exception to the rule.",
-    "definitions/attempts/transactions.py: open": "Nothing: it sets a flag in this process.",
-    "definitions/steps/records.py: _save": "The job's next step resets its attempts.",
+    "handler/transactions.py: open": "Nothing: it sets a flag in this process.",
+    "handler/steps/records.py: _save": "The job's next step resets its attempts.",
     "mail/repeats.py: remember_on_commit": "A retry queues the mail again.",
     "producer/gates/after_commit.py: unblock_after_commit": "Maintenance unblocks the jobs.",
     "producer/gates/late_members.py: cancel_added_members": "The signal isn't sent.",

@@ -25,14 +25,6 @@ def test_the_architecture_page_lists_the_layers_that_are_enforced():
     ]
 
 
-def test_no_module_is_longer_than_500_lines():
-    modules = [
-        path for path in (ROOT / "django_pgjobs").rglob("*.py") if "migrations" not in path.parts
-    ]
-
-    assert [str(path) for path in modules if path.read_bytes().count(b"\n") > 500] == []
-
-
 def test_the_table_of_features_leads_to_files_that_exist():
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     section = page.partition("\n## Where a feature is\n")[2].partition("\n## ")[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import operations
-from django_pgjobs.definitions.arguments.encryption import upcast_arguments
+from django_pgjobs.definitions.privacy.encryption import upcast_arguments
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.mail import email_options
 from django_pgjobs.models import ActiveJob, CompletedJob

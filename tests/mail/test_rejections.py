@@ -6,12 +6,12 @@ import pytest
 
 from django_pgjobs import operations
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.observability.jobs.redrives import advise_redrive
+from django_pgjobs.monitoring.jobs.redrives import advise_redrive
 from django_pgjobs.schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
 from django_pgjobs.testing import run_jobs
-from tests.alerts.watching import alerts_within
 from tests.mail.sending import ANN, BOB, send
-from tests.observability.backlogs import set_up_site
+from tests.monitoring.alerts.watching import alerts_within
+from tests.monitoring.backlogs import set_up_site
 
 TYPO = {ANN: "550 5.1.1 No such user"}
 SPAM = {"DATA": "554 5.7.1 Rejected as spam"}

@@ -14,7 +14,7 @@ from django.core.mail import EmailMessage, send_mail, send_mass_mail
 from django.db import transaction
 
 from django_pgjobs import LimitExhausted, Retry, Snooze, operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.mail import email_options
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.schema.job_meta import QUEUED_MAIL

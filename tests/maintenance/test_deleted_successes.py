@@ -7,18 +7,18 @@ from datetime import timedelta
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 
-from django_pgjobs.administration.operations.forecasts import find_started_fallbacks
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.maintenance.partitions import HistoryPruner, Partitioner
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.internal import Recovery, RunTime
+from django_pgjobs.operations.actions.forecasts import find_started_fallbacks
 from django_pgjobs.store.maintenance.deleted_runs import RUN_TIMES_KEPT
 from django_pgjobs.store.monitoring.jobs import read_usual_times
 from django_pgjobs.store.monitoring.stuck import list_quiet_batches
 from django_pgjobs.store.redrives import OutcomeCounts, count_redrive_outcomes
 from tests import factories
-from tests.observability import backlogs
-from tests.observability.backlogs import ago, running_for, site, took
+from tests.monitoring import backlogs
+from tests.monitoring.backlogs import ago, running_for, site, took
 from tests.store import rows
 
 __all__ = ["site"]

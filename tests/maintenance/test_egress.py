@@ -8,12 +8,12 @@ from tempfile import TemporaryFile
 
 import pytest
 
-from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import IdRangeKeeper, Partitioner
 from django_pgjobs.maintenance.work_probe import WorkProbe
-from django_pgjobs.observability.status.health import read_health_data
+from django_pgjobs.monitoring.alerts.watcher import Watcher
+from django_pgjobs.monitoring.status.health import read_health_data
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.execute import LastResult, expecting_no_rows
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition

@@ -10,7 +10,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.models import JobCursor
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
 from tests import factories
 
 DAY = timedelta(days=1)

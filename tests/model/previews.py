@@ -14,11 +14,16 @@ from django.core.management import CommandError, call_command
 from django.utils import timezone
 
 from django_pgjobs import operations
-from django_pgjobs.administration.bulk import work_on
 from django_pgjobs.models import BulkAct
 from django_pgjobs.monitoring import diagnose
 from tests.model.cases import agree
 from tests.model.jobs import WEEK
+
+try:
+    from django_pgjobs.operations.bulk import work_on
+except ImportError:
+    # The old releases of test_old_bugs.py.
+    from django_pgjobs.administration.bulk import work_on
 
 _DONE = {"cancelled", "requested", "redriven", "rescheduled", "moved", "purged"}
 

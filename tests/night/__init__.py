@@ -13,10 +13,10 @@ from typing import Any
 import psycopg
 from psycopg import sql
 
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import BulkAct
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.filters import UnsuccessfulFilter
 from django_pgjobs.store.maintenance.partitions import PARTITIONED
 
 ADMIN = "/admin/django_pgjobs/"

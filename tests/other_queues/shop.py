@@ -11,12 +11,12 @@ import pytest
 import time_machine
 
 from django_pgjobs import enqueue_batch, job
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.session import CallersSession
 

@@ -9,7 +9,7 @@ from threading import Event
 
 from django_pgjobs import JobContext, Snooze, job
 from django_pgjobs.commands import schedule_command
-from django_pgjobs.definitions.attempts.context import running_job
+from django_pgjobs.handler.context import running_job
 from tests.ledger import VARIABLE, note
 
 

@@ -10,10 +10,10 @@ from django.db import connection as wrapper
 from django.urls import reverse
 
 from django_pgjobs import signals
-from django_pgjobs.definitions.attempts import faults
+from django_pgjobs.handler import faults
 from django_pgjobs.models import Breaker, CompletedJob
-from django_pgjobs.observability.samples import samples_of_statistics
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.samples import samples_of_statistics
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks

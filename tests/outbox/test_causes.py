@@ -7,8 +7,8 @@ from django.db import connection as wrapper
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.observability.status.health import read_health_data
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.status.health import read_health_data
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.operations import mute_error
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.webhooks import Webhooks

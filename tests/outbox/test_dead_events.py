@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from django.urls import reverse
 
-from django_pgjobs.administration.bulk import requests
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import UnsuccessfulFilter
+from django_pgjobs.operations.bulk import requests
 from django_pgjobs.states import EVENT_JOBS, EXPIRED_FINGERPRINT, FOR_CUSTOMER
 from django_pgjobs.store.monitoring.server import read_statement_timeout
 from tests import factories
-from tests.observability.backlogs import problems_of, site
+from tests.monitoring.backlogs import problems_of, site
 
 __all__ = ["site"]
 
@@ -54,7 +54,7 @@ def test_the_button_redrives_only_the_events_that_its_problem_counts(admin_clien
     ],
 )
 def test_other_actions_store_their_filter(db, monkeypatch, act, fields, jobs):
-    monkeypatch.setattr("django_pgjobs.administration.filters.EXAMINED_AT_MOST", 1)
+    monkeypatch.setattr("django_pgjobs.operations.filters.EXAMINED_AT_MOST", 1)
     for _ in range(jobs):
         died_of_age()
 
@@ -71,7 +71,7 @@ def test_an_invalid_filter_is_rejected(name, value):
 
 @pytest.fixture
 def _low_bounds(monkeypatch):
-    monkeypatch.setattr("django_pgjobs.observability.status.health.COUNT_AT_MOST", 3)
+    monkeypatch.setattr("django_pgjobs.monitoring.status.health.COUNT_AT_MOST", 3)
     monkeypatch.setattr("django_pgjobs.store.monitoring.errors.DEAD_EXAMINED", 15)
 
 

@@ -13,12 +13,12 @@ from django.db import connection as wrapper
 from django.urls import reverse
 
 from django_pgjobs import signals
-from django_pgjobs.administration.operations.cloning import options_of_copy
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, Breaker, CompletedJob
-from django_pgjobs.observability.status.health import read_problems_of_tenants
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.status.health import read_problems_of_tenants
+from django_pgjobs.monitoring.status.problems import Kind
+from django_pgjobs.operations.actions.cloning import options_of_copy
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.states import MAX_AGE

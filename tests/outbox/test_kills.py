@@ -12,8 +12,8 @@ import pytest
 from django.db import connections
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration.operations import close_breaker
 from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
+from django_pgjobs.operations.actions import close_breaker
 from django_pgjobs.outbox import new_event
 from tests.acceptance.conftest import own_processes, own_server, reconnect  # noqa: F401
 from tests.fixtures.workers import wait_until

@@ -9,7 +9,7 @@ import nats
 import pytest
 
 from django_pgjobs.models import Breaker
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.testing import run_jobs
 

@@ -8,8 +8,8 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health_data
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.status.health import read_health_data
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.webhooks import Webhooks
 from tests.outbox.webhooks import configure, problems, receiver, send, start_receiver, wait

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from standardwebhooks import Webhook
 
-from django_pgjobs.definitions.arguments.removal import REMOVED
+from django_pgjobs.definitions.privacy.removal import REMOVED
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.outbox import deadlines, publish
 from django_pgjobs.outbox.http_requests import URLLIB3_HOOKS

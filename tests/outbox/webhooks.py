@@ -11,8 +11,8 @@ from django.db import connection as wrapper
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health_data
-from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.monitoring.status.health import read_health_data
+from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.outbox import new_event, publish
 from django_pgjobs.testing import advance, run_jobs
 from tests.fixtures.workers import PATIENCE

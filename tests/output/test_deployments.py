@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs import operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from tests.app.jobs import noop
 from tests.browser.viewing import LISTEN as LOG_FINISHED
 from tests.browser.viewing import finish

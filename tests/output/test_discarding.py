@@ -10,7 +10,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs import JobContext, get_job
-from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
+from django_pgjobs.handler.output import MAX_OUTPUT
 from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import Broken

@@ -11,7 +11,7 @@ from django.db import connection
 from django.utils.translation import gettext_lazy
 
 from django_pgjobs import ChunkedJob, JobContext, operations
-from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
+from django_pgjobs.handler.output import MAX_OUTPUT
 from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import Broken

@@ -14,16 +14,16 @@ from django.utils import timezone
 
 from django_pgjobs import JobContext, get_job, operations, schedule
 from django_pgjobs.admin.jobs.clone_form import CloneForm
-from django_pgjobs.administration.cron.declared_schedules import compare, synchronize
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments import encryption
-from django_pgjobs.definitions.arguments.payloads import decode_value, encode_result, encode_value
-from django_pgjobs.definitions.arguments.typed_text import read_argument
+from django_pgjobs.arguments.payloads import decode_value, encode_result, encode_value
+from django_pgjobs.arguments.typed_text import read_argument
 from django_pgjobs.definitions.gates.keys import arguments_key
+from django_pgjobs.definitions.privacy import encryption
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import Person
+from django_pgjobs.operations.privacy.reencryption import reencrypt
+from django_pgjobs.operations.schedules.declared_schedules import compare, synchronize
 from django_pgjobs.outbox.events import Event
 from django_pgjobs.testing import assert_enqueued, assert_not_enqueued, enqueued, run_jobs
 from tests.admin.conftest import change_schedule, url

@@ -7,14 +7,14 @@ from datetime import date, timedelta
 import pytest
 
 from django_pgjobs import enqueue_many, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations import cancel, redrive
-from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.administration.operations.schedules import run_schedule
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.operations.actions import cancel, redrive
+from django_pgjobs.operations.actions.cloning import clone
+from django_pgjobs.operations.actions.schedules import run_schedule
+from django_pgjobs.operations.privacy.reencryption import reencrypt
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.testing import advance, enqueued, run_jobs
 from tests.app import tasks

@@ -12,12 +12,12 @@ from django.contrib.auth.models import Group
 from django.utils import translation
 
 from django_pgjobs import JobContext, enqueue_many, get_job, job
-from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations.actions.cloning import clone
+from django_pgjobs.operations.actions.enqueueing import enqueue_job
 from django_pgjobs.producer.options import MAX_TAGS
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from tests.app import tasks

@@ -18,13 +18,9 @@ from django.db import connections, transaction
 from django.urls import reverse
 
 from django_pgjobs import Breaker, ChunkedJob, Limit, enqueue_batch, enqueue_many
-from django_pgjobs.administration.operations import purge, redrive
-from django_pgjobs.administration.operations.erasure import Person, erase
-from django_pgjobs.administration.privacy import sweeping
-from django_pgjobs.administration.privacy.reencryption import Reencryption, reencrypt
 from django_pgjobs.checks import check_settings
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.arguments.encryption import new_key, stored_arguments
+from django_pgjobs.definitions.privacy.encryption import new_key, stored_arguments
 from django_pgjobs.exceptions import (
     OperationError,
     PayloadNotStored,
@@ -32,8 +28,12 @@ from django_pgjobs.exceptions import (
     StorageUnavailable,
 )
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.observability.status.health import read_health
-from django_pgjobs.observability.status.job_problems import unrunnable_jobs_problem
+from django_pgjobs.monitoring.status.health import read_health
+from django_pgjobs.monitoring.status.job_problems import unrunnable_jobs_problem
+from django_pgjobs.operations.actions import purge, redrive
+from django_pgjobs.operations.actions.erasure import Person, erase
+from django_pgjobs.operations.privacy import sweeping
+from django_pgjobs.operations.privacy.reencryption import Reencryption, reencrypt
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import advance, assert_enqueued, enqueued, run_jobs

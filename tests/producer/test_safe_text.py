@@ -12,16 +12,16 @@ from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext_lazy
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many, get_job, operations
-from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import (
+from django_pgjobs.definitions.privacy.encryption import (
     new_key,
     stored_arguments,
     upcast_arguments,
 )
-from django_pgjobs.definitions.attempts.typed_results import decode_typed, result_data_for_display
+from django_pgjobs.handler.typed_results import decode_typed, result_data_for_display
 from django_pgjobs.mail.delivery import send_email
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions.cloning import clone
+from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.app.tasks import task

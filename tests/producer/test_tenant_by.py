@@ -18,11 +18,11 @@ from django_pgjobs import (
     schedule,
     tenant_number,
 )
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.definitions.arguments.protection import names_to_encrypt
+from django_pgjobs.definitions.privacy.protection import names_to_encrypt
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import assert_enqueued, eager_jobs, make_job, run_jobs
 from tests import factories
 from tests.admin.conftest import url

@@ -25,12 +25,12 @@ from django_pgjobs import (
     schedule,
     tenant_number,
 )
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.tenant_names import read_tenant_names
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import TenantKeyUnknown
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
+from django_pgjobs.operations.tenant_names import read_tenant_names
 from django_pgjobs.producer.guards import privileges
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.testing import make_job, run_jobs

@@ -9,9 +9,9 @@ import pytest
 from django.utils import timezone, translation
 
 from django_pgjobs import enqueue_many, get_job
-from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations.actions.cloning import clone
+from django_pgjobs.operations.actions.enqueueing import enqueue_job
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 

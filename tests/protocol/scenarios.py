@@ -286,7 +286,7 @@ def holding_cancellations(connection, env):
 
 
 def redriving_with_dependents(connection, env):
-    """As administration.operations.redrive does."""
+    """As operations.actions.redrive does."""
     parent, _ = env["family"]
     redriven = [row.id for row in redrives.redrive_jobs(connection, [parent])]
     behind = find_dependents(connection, redriven, limit=10)

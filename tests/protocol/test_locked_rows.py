@@ -14,8 +14,6 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.gates.breakers import Breaker
@@ -23,6 +21,8 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from django_pgjobs.models import Breaker as BreakerRow
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.actions.rescheduling import reschedule
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import mark_idle, stage_jobs
@@ -266,7 +266,7 @@ SERVICES = {
     "claim": Service(factories.pending_job, claim_jobs, lambda job: not is_not_running(job)),
     "cancel": Service(
         factories.pending_job,
-        lambda connection: operations.cancel(None, ActiveJob.objects.values_list("pk", flat=True)),
+        lambda connection: actions.cancel(None, ActiveJob.objects.values_list("pk", flat=True)),
         lambda job: CompletedJob.objects.filter(pk=job.pk).exists(),
     ),
     "reschedule": Service(
@@ -295,7 +295,7 @@ class TestRedrive:
         locked, free = factories.dead_job(), factories.dead_job()
         lock("SELECT id FROM jobs_completed WHERE id = %s", locked.id)
 
-        done = operations.redrive(None, [locked.id, free.id])
+        done = actions.redrive(None, [locked.id, free.id])
 
         assert (done.redriven, done.skipped) == ([free.id], [locked.id])
 
@@ -308,11 +308,11 @@ class TestRedrive:
             "idempotency_key) VALUES (1, now(), now(), 'pending', 'tests.noop', '{}', 'taken')"
         )
 
-        done = operations.redrive(None, [job.id for job in jobs])
+        done = actions.redrive(None, [job.id for job in jobs])
 
         assert (done.redriven, done.skipped) == ([jobs[1].id], [jobs[0].id])
         holder.rollback()
-        assert operations.redrive(None, [jobs[0].id]).redriven == [jobs[0].id]
+        assert actions.redrive(None, [jobs[0].id]).redriven == [jobs[0].id]
 
 
 class TestPresence:

@@ -17,9 +17,9 @@ from django.db import transaction
 from django.db.models import F
 
 from django_pgjobs import Limit, enqueue_batch, models
-from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
+from django_pgjobs.operations import actions
 from django_pgjobs.store.claim import ClaimedJob, stage_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fixtures.database import empty_rows
@@ -201,19 +201,19 @@ class Gates:
     def cancel(self):
         unfinished = {one for one, job in self.jobs.items() if job.is_unfinished}
         chosen = self.some(unfinished - self.running.keys())
-        for job_id in operations.cancel(None, chosen).cancelled:
+        for job_id in actions.cancel(None, chosen).cancelled:
             self.jobs[job_id].end("failed")
 
     def purge(self):
         chosen = self.some((self.jobs.keys() & self.awaitable.keys()) - self.running.keys())
-        for job_id in operations.purge(None, chosen).purged:
+        for job_id in actions.purge(None, chosen).purged:
             (job,) = self.awaitable.pop(job_id)
             if job.state != "completed":
                 job.end("purged")
 
     def redrive(self):
         chosen = self.some([one for one, job in self.jobs.items() if job.state == "failed"])
-        answer = operations.redrive(None, chosen)
+        answer = actions.redrive(None, chosen)
         assert sorted(answer.redriven + answer.skipped) == sorted(chosen)
         # Only a fallback that is under way keeps a job from being redriven.
         under_way = {job.option for job in self.jobs.values() if job.state == "begun"}

@@ -8,7 +8,7 @@ from importlib import import_module
 import pydantic
 
 from django_pgjobs import job
-from tests.definitions.arguments.states import describe
+from tests.arguments.states import describe
 
 MODULES = ("anthropic.types", "openapi_pydantic.v3.v3_0", "openapi_pydantic.v3.v3_1")
 

@@ -11,7 +11,7 @@ from django.db import connection, connections
 from django.db.models.signals import post_save
 
 from django_pgjobs.conf import get_shards
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.testing.worker import InlineWorker
 from tests.security.roles import create_role
 from tests.shards.conftest import addresses, layout, shards

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive

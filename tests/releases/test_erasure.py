@@ -11,9 +11,9 @@ from uuid import UUID
 
 import pytest
 
-from django_pgjobs.administration.access.audit import record
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.operations.access.audit import record
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo
 from tests.releases.catalog import Release

@@ -15,36 +15,36 @@ PACKAGE = Path(django_pgjobs.__file__).parent
 
 #: Dataclasses that are stored as JSON objects. Some readers ignore a key that they don't know.
 SAVED = {
-    "administration.bulk.pace:Pace": "rate trial tolerance",
-    "administration.filters:UnfinishedFilter": "job queue tenant batch status since until all",
-    "administration.filters:UnsuccessfulFilter": (
+    "operations.bulk.pace:Pace": "rate trial tolerance",
+    "operations.filters:UnfinishedFilter": "job queue tenant batch status since until all",
+    "operations.filters:UnsuccessfulFilter": (
         "status job queue tenant batch fingerprint since until all error_classes fault"
     ),
-    "alerts.alert:Alert": "id kind text detail is_error database started_at ended_at escalated_at",
-    "alerts.ledger:Delivery": "alert channels queued_at",
-    "alerts.ledger:Growth": (
+    "alerts:Alert": "id kind text detail is_error database started_at ended_at escalated_at",
+    "monitoring.alerts.ledger:Delivery": "alert channels queued_at",
+    "monitoring.alerts.ledger:Growth": (
         "alerted_at active_at worse_at size threshold earlier lost total_lost was_capped "
         "has_spread spread_at"
     ),
-    "alerts.ledger:Incident": "started_at seen_at is_relapse alert peak growth symptoms sequels",
-    "alerts.ledger:Ledger": (
+    "monitoring.alerts.ledger:Incident": (
+        "started_at seen_at is_relapse alert peak growth symptoms sequels"
+    ),
+    "monitoring.alerts.ledger:Ledger": (
         "incidents recovered deliveries outage_id checked_at unheard_at unheard_channels"
     ),
-    "definitions.attempts.chunk_splits:Split": "part samples verdict",
-    "definitions.attempts.progress:JobProgress": "current total message",
-    "definitions.attempts.reruns:Streak": "count at lag period enqueued_for",
+    "handler.chunk_splits:Split": "part samples verdict",
+    "handler.progress:JobProgress": "current total message",
+    "handler.reruns:Streak": "count at lag period enqueued_for",
 }
 
 #: Dataclasses that a project may keep in its cache. A frozen one is pickled by position.
 PICKLED = {
-    "administration.filters:UnsuccessfulFilter": SAVED[
-        "administration.filters:UnsuccessfulFilter"
-    ],
-    "administration.operations.erasure:Erasure": (
+    "operations.filters:UnsuccessfulFilter": SAVED["operations.filters:UnsuccessfulFilter"],
+    "operations.actions.erasure:Erasure": (
         "jobs attempts schedules entries running declared unreadable lost_files undecoded "
         "uncertain kept_files unreached uncertain_records tenant_keys skipped_values"
     ),
-    "definitions.attempts.results:Misfit": "reason data",
+    "handler.results:Misfit": "reason data",
     "definitions.schedules.slots:ScheduledSlot": "schedule at missed is_all",
     "outbox.events:Event": "id source type time data key address uid tenant_id",
     "producer.handles.enqueued:Batch": "id",
@@ -75,11 +75,11 @@ ERROR_CLASSES = (
     "celery.results:_MemberFailed",
     "celery.runs:IgnoredInChord",
     "celery.transport:BrokerUnavailable",
-    "definitions.arguments.builders:Misfit",
-    "definitions.attempts.denials:ConnectionFailed",
-    "definitions.attempts.denials:NoChildProcess",
-    "definitions.attempts.denials:PasswordRejected",
-    "definitions.attempts.denials:TooManyConnections",
+    "arguments.builders:Misfit",
+    "handler.denials:ConnectionFailed",
+    "handler.denials:NoChildProcess",
+    "handler.denials:PasswordRejected",
+    "handler.denials:TooManyConnections",
     "definitions.gates.exhaustion:LimitExhausted",
     "mail.delivery:MessageRejected",
     "mail.delivery:Unanswered",
@@ -87,6 +87,21 @@ ERROR_CLASSES = (
     "outcomes:Expired",
     "outcomes:Postponed",
 )
+
+#: The modules that are stored under another path than their own.
+STORED_AS = {
+    "arguments.builders": "definitions.arguments.builders",
+    "handler.denials": "definitions.attempts.denials",
+    "handler.results": "definitions.attempts.results",
+    "operations.actions.erasure": "administration.operations.erasure",
+    "operations.filters": "administration.filters",
+    "utils.parsing.tenants": "parsing.tenants",
+}
+
+
+def stored_path(path):
+    module, name = path.split(":")
+    return f"{STORED_AS.get(module, module)}:{name}"
 
 
 def load(path):
@@ -113,13 +128,18 @@ def test_a_pickled_handle_keeps_its_slots():
     assert {"_outcome", "_state"} <= set(dir(django_pgjobs.EnqueuedJob))
 
 
-@pytest.mark.parametrize("path", [*PICKLED, *ERROR_CLASSES, "parsing.tenants:HashedTenant"])
-def test_a_stored_class_keeps_its_path(path):
+@pytest.mark.parametrize("path", [*PICKLED, "utils.parsing.tenants:HashedTenant"])
+def test_a_pickle_finds_its_class(path):
+    assert load(stored_path(path)) is load(path)
+
+
+@pytest.mark.parametrize("path", ERROR_CLASSES)
+def test_an_error_class_keeps_its_path(path):
     if path.startswith("celery."):
         pytest.importorskip("celery")
     stored = load(path)
 
-    assert f"{stored.__module__}:{stored.__qualname__}" == f"django_pgjobs.{path}"
+    assert f"{stored.__module__}:{stored.__qualname__}" == f"django_pgjobs.{stored_path(path)}"
 
 
 def test_every_class_that_is_prepared_for_pickling_is_listed():

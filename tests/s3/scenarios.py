@@ -15,7 +15,7 @@ from django.core.management import call_command
 from django.db import transaction
 
 from django_pgjobs import operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import OperationError, PayloadNotStored
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import Person

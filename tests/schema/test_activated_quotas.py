@@ -9,7 +9,7 @@ from django.db import connections
 from django.db.migrations import Migration
 
 from django_pgjobs.models import Quota
-from django_pgjobs.observability.database.activated_quotas import explain_activated_quotas
+from django_pgjobs.monitoring.database.activated_quotas import explain_activated_quotas
 from tests import factories
 from tests.schema.migrating import alias, migrate
 from tests.store.rows import insert

@@ -11,7 +11,7 @@ import pytest
 
 import django_pgjobs
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.free_retries import next_free_retry
+from django_pgjobs.handler.free_retries import next_free_retry
 from django_pgjobs.schema import job_meta
 from django_pgjobs.schema.job_meta import ClaimedMeta, read_meta_entry
 from django_pgjobs.testing import run_jobs

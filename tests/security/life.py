@@ -58,10 +58,10 @@ def enqueue_in_vain(canary: str) -> None:
 
 def operate(canary: str) -> None:
     """Perform operator actions, and write schedules."""
-    from django_pgjobs.administration.operations import cancel, pause, resume
-    from django_pgjobs.administration.operations.erasure import Person, erase
-    from django_pgjobs.administration.operations.schedules import put_schedule, run_schedule
     from django_pgjobs.models import ActiveJob
+    from django_pgjobs.operations.actions import cancel, pause, resume
+    from django_pgjobs.operations.actions.erasure import Person, erase
+    from django_pgjobs.operations.actions.schedules import put_schedule, run_schedule
     from tests.app.jobs import echo
 
     waiting = ActiveJob.objects.waiting().first()
@@ -83,15 +83,15 @@ def enqueue_watched(canary: str) -> None:
 
 def forget(canary: str) -> None:
     """Erase everything that contains the canary."""
-    from django_pgjobs.administration.operations.erasure import Person, erase
+    from django_pgjobs.operations.actions.erasure import Person, erase
 
     assert erase(None, Person(text=canary)).jobs > 100
 
 
 def redrive(canary: str) -> None:
     """Redrive every dead job."""
-    from django_pgjobs.administration.filters import UnsuccessfulFilter
-    from django_pgjobs.administration.operations import redrive_matching
+    from django_pgjobs.operations.actions import redrive_matching
+    from django_pgjobs.operations.filters import UnsuccessfulFilter
 
     assert redrive_matching(None, UnsuccessfulFilter(all=True)).redriven
 

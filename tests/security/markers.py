@@ -7,11 +7,11 @@ import re
 from datetime import timedelta
 
 from django_pgjobs import Breaker, JobContext, Limit, enqueue_batch, operations
-from django_pgjobs.administration.bulk import ask
-from django_pgjobs.administration.filters import ChosenJobs
-from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.operations.actions.schedules import put_schedule
+from django_pgjobs.operations.bulk import ask
+from django_pgjobs.operations.filters import ChosenJobs
 from django_pgjobs.outbox import publish
 from django_pgjobs.testing import run_jobs
 from tests.app import tasks

@@ -9,11 +9,11 @@ import time_machine
 from django.db import connections
 from django.utils import timezone
 
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.administration.privacy.sweeping import sweep
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.privacy.reencryption import reencrypt
+from django_pgjobs.operations.privacy.sweeping import sweep
 from tests.app.jobs import echo
 
 pytestmark = pytest.mark.usefixtures("tables")

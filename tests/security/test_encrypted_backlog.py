@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Breaker, Limit, operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob

@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 from django.db.models import Count, Q
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import cancel

@@ -14,15 +14,15 @@ from django.db import connection
 from django.urls import reverse
 
 from django_pgjobs import enqueue_batch, get_job, operations
-from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.celery.running.definitions import register
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.encryption import RESULT, show_log
-from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EncryptionKeyMissing, UndecodablePayload
+from django_pgjobs.handler.encryption import RESULT, show_log
+from django_pgjobs.handler.output import MAX_OUTPUT
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
 from django_pgjobs.models.internal import JobDependency
+from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.producer.handles.following import _answer
 from django_pgjobs.producer.handles.output import Position
 from django_pgjobs.schema.job_data import ERASED_RESULT
@@ -81,7 +81,7 @@ RETURNED = (f"result for {SECRET}",)
 def plain_results():
     """Store plain results beside encrypted arguments, as earlier releases could."""
     with pytest.MonkeyPatch.context() as patch:
-        for module in ("definitions.attempts.encryption", "celery.result_storage"):
+        for module in ("handler.encryption", "celery.result_storage"):
             patch.setattr(f"django_pgjobs.{module}.encrypts_results", lambda: False)
         yield
 

@@ -15,12 +15,12 @@ from django.db import connection
 from django.urls import reverse
 
 from django_pgjobs import Breaker, ChunkedJob, enqueue_many, get_job
-from django_pgjobs.administration.operations import cancel, redrive
-from django_pgjobs.administration.operations.schedules import put_schedule, run_schedule
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
+from django_pgjobs.definitions.privacy.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
+from django_pgjobs.operations.actions import cancel, redrive
+from django_pgjobs.operations.actions.schedules import put_schedule, run_schedule
+from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.producer.decorator import job
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
 from tests import factories

@@ -13,13 +13,13 @@ from django.db import connections
 from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import JobContext, Limit
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import list_key_ids, new_key, stored_arguments
+from django_pgjobs.definitions.privacy.encryption import list_key_ids, new_key, stored_arguments
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import UndecodablePayload
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.operations import Person, erase, put_schedule
+from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo

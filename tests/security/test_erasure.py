@@ -13,21 +13,21 @@ from django.db import connections
 
 from django_pgjobs import Breaker, JobContext, Limit, enqueue_batch, get_job
 from django_pgjobs.admin.jobs.actions import redrive_result
-from django_pgjobs.administration.access.audit import record
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.bulk import ask
-from django_pgjobs.administration.filters import ChosenJobs
-from django_pgjobs.administration.operations import erasure, pause, purge, redrive
-from django_pgjobs.administration.operations.erasure import Person, erase
-from django_pgjobs.administration.operations.schedules import put_schedule
-from django_pgjobs.administration.privacy import erasure_search
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.encryption import RESULT, encrypt_bytes
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import OperationError
+from django_pgjobs.handler.encryption import RESULT, encrypt_bytes
 from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.models.steps import JobCursor
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
+from django_pgjobs.operations.access.audit import record
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions import erasure, pause, purge, redrive
+from django_pgjobs.operations.actions.erasure import Person, erase
+from django_pgjobs.operations.actions.schedules import put_schedule
+from django_pgjobs.operations.bulk import ask
+from django_pgjobs.operations.filters import ChosenJobs
+from django_pgjobs.operations.privacy import erasure_search
 from django_pgjobs.states import EVENT_JOBS
 from django_pgjobs.testing import run_jobs
 from tests import factories

@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError
 from django.utils.translation import gettext_lazy
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.models import CompletedJob, JobBatch
 from django_pgjobs.operations import Person, erase
 from tests import factories
-from tests.observability.backlogs import old_batch
+from tests.monitoring.backlogs import old_batch
 
 
 @pytest.mark.parametrize(

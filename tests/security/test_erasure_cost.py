@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration.privacy.task_search import PAGE_SIZE
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.privacy.task_search import PAGE_SIZE
 from tests.backend.shop_tasks import nudge
 
 pytestmark = pytest.mark.django_db

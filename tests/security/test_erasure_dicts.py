@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.administration.operations import erasure
-from django_pgjobs.administration.privacy.spellings import Spellings
-from django_pgjobs.administration.privacy.task_formats import Message
-from django_pgjobs.administration.privacy.task_search import TaskSearch
-from django_pgjobs.administration.privacy.texts import Texts
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.actions import erasure
+from django_pgjobs.operations.privacy.spellings import Spellings
+from django_pgjobs.operations.privacy.task_formats import Message
+from django_pgjobs.operations.privacy.task_search import TaskSearch
+from django_pgjobs.operations.privacy.texts import Texts
 from django_pgjobs.testing import run_jobs
 from tests.backend.shop_tasks import ship
 

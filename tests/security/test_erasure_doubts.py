@@ -8,13 +8,13 @@ import pytest
 from django.core.management import CommandError, call_command
 from pydantic import BaseModel, Field
 
-from django_pgjobs.administration.access.audit import record
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.operations import erasure
-from django_pgjobs.administration.operations.schedules import put_schedule
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.access.audit import record
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions import erasure
+from django_pgjobs.operations.actions.schedules import put_schedule
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo
 

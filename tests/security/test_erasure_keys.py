@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Breaker, Limit, models
-from django_pgjobs.administration.access.actors import SystemActor
-from django_pgjobs.administration.operations import erasure
 from django_pgjobs.models.internal import LimitOverride, LimitUse
 from django_pgjobs.operations import Person, change_limit, erase
+from django_pgjobs.operations.access.actors import SystemActor
+from django_pgjobs.operations.actions import erasure
 from django_pgjobs.testing import run_jobs
 
 pytestmark = pytest.mark.django_db

@@ -16,15 +16,15 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs import JobContext, get_job
-from django_pgjobs.administration.access.audit import record
-from django_pgjobs.administration.operations.schedules import put_schedule
 from django_pgjobs.celery.running.definitions import register
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ResultNotStored
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.operations import Person, erase, purge
+from django_pgjobs.operations.access.audit import record
+from django_pgjobs.operations.actions.schedules import put_schedule
 from django_pgjobs.schema.job_data import ATTEMPT, ERASED_RESULT, PART, locations_by_kind
 from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks

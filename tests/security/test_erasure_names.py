@@ -9,9 +9,9 @@ import pytest
 from django.utils.html import escape
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration.access.audit import record
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.access.audit import record
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo
 

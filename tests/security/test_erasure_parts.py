@@ -6,13 +6,13 @@ from functools import partial
 
 import pytest
 
-from django_pgjobs.administration.privacy.encrypted_values import read_typed_results
-from django_pgjobs.administration.privacy.field_search import FieldSearch
-from django_pgjobs.administration.privacy.spellings import Spellings
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.privacy.encrypted_values import read_typed_results
+from django_pgjobs.operations.privacy.field_search import FieldSearch
+from django_pgjobs.operations.privacy.spellings import Spellings
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo
 from tests.factories import completed_job

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.internal import BatchOutcome
 from django_pgjobs.models.steps import JobStep

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.bulk import ask
-from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.administration.operations.erasure import erase, preview
 from django_pgjobs.operations import Person, pause_job
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions.erasure import erase, preview
+from django_pgjobs.operations.bulk import ask
+from django_pgjobs.operations.filters import UnfinishedFilter
 from django_pgjobs.store import (
     erasure,
 )

@@ -9,9 +9,9 @@ from uuid import UUID
 
 import pytest
 
-from django_pgjobs.administration.privacy.spellings import Spellings, spell_uuids
-from django_pgjobs.administration.privacy.task_formats import walk
-from django_pgjobs.administration.privacy.texts import Texts
+from django_pgjobs.operations.privacy.spellings import Spellings, spell_uuids
+from django_pgjobs.operations.privacy.task_formats import walk
+from django_pgjobs.operations.privacy.texts import Texts
 
 ID = UUID(int=0xABC)
 NOON = datetime(2020, 1, 2, 12, tzinfo=UTC)

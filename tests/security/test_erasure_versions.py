@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import encrypted_names, new_key
+from django_pgjobs.definitions.privacy.encryption import encrypted_names, new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.testing import run_jobs
 from tests.factories import completed_job, pending_job
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from django_pgjobs.administration.operations import purge
 from django_pgjobs.models.steps import JobCursor
+from django_pgjobs.operations.actions import purge
 from django_pgjobs.schema.job_columns import COLUMNS
 from django_pgjobs.schema.job_data import (
     DATA_LOCATIONS,

@@ -8,13 +8,13 @@ import pytest
 from django.db import connections
 
 from django_pgjobs import operations, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.privacy import reencryption
-from django_pgjobs.administration.privacy.reencryption import reencrypt
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.encryption import RESULT
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.handler.encryption import RESULT
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.privacy import reencryption
+from django_pgjobs.operations.privacy.reencryption import reencrypt
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.erasure import erase_jobs
 from django_pgjobs.testing import run_jobs
 from tests import factories

@@ -13,8 +13,8 @@ import pytest
 from django.contrib.auth.models import Group
 
 from django_pgjobs import Cancel, JobContext
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.error_masks import ErrorMask
+from django_pgjobs.definitions.privacy.encryption import new_key
+from django_pgjobs.handler.error_masks import ErrorMask
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.app.tasks import task

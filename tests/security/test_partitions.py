@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.maintenance.partitions import Partitioner
-from django_pgjobs.observability.database.setup_checks import check_setup
+from django_pgjobs.monitoring.database.setup_checks import check_setup
 from django_pgjobs.store.maintenance.database_state import (
     DatabaseState,
     inspect_server,

@@ -7,7 +7,7 @@ import json
 import psycopg
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from tests.fixtures.workers import running_processes
 from tests.own_server import migrated_server
 from tests.security.steps import dump, run_steps

@@ -13,12 +13,12 @@ from django.db import connection
 from django.utils import timezone
 
 from django_pgjobs import JobContext, operations
-from django_pgjobs.definitions.arguments.encryption import (
+from django_pgjobs.definitions.privacy.encryption import (
     encrypt_arguments,
     new_key,
     stored_arguments,
 )
-from django_pgjobs.definitions.arguments.removal import (
+from django_pgjobs.definitions.privacy.removal import (
     REMOVED,
     clean_arguments,
     clean_arguments_of,

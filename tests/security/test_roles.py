@@ -10,13 +10,13 @@ from django.core.checks import run_checks
 from django.core.management import CommandError, call_command
 from psycopg import errors
 
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.models import Quota
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.filters import UnfinishedFilter
 from tests.admin.rows import every_url, jobs_of
-from tests.administration.actions import ACTS
 from tests.app.jobs import noop
 from tests.fixtures.workers import running_processes
+from tests.operations.performing import ACTS
 from tests.security.roles import (
     create_role,
     cursor,
@@ -179,7 +179,7 @@ def test_the_admin_role_can_perform_every_operator_action(cursor):
     def as_admin(execute, *arguments):
         # The factories, which create the test data, keep all privileges.
         modules = (frame.f_globals["__name__"] for frame, _ in traceback.walk_stack(None))
-        is_act = any(module.startswith("django_pgjobs.administration") for module in modules)
+        is_act = any(module.startswith("django_pgjobs.operations") for module in modules)
         cursor.db.connection.execute(f"SET LOCAL ROLE {name if is_act else 'NONE'}")
         return execute(*arguments)
 

@@ -6,8 +6,8 @@ import pytest
 
 from django_pgjobs import enqueue_batch, enqueue_many, operations
 from django_pgjobs.admin.jobs.clone_form import CloneForm
-from django_pgjobs.administration.cron.schedule_columns import encrypted_columns
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations.schedules.schedule_columns import encrypted_columns
 from django_pgjobs.outbox import publish
 from tests.admin.conftest import url
 from tests.app.jobs import echo

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from django_pgjobs.definitions.arguments.secret_values import find_secret
+from django_pgjobs.arguments.secret_values import find_secret
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from django_pgjobs.management.role_script import ROLES
-from django_pgjobs.observability.database.setup_checks import check_roles
+from django_pgjobs.monitoring.database.setup_checks import check_roles
 from tests.fixtures.workers import ROOT
 from tests.security.roles import Site, names_of, run_command
 

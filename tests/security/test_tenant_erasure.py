@@ -13,13 +13,13 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import Breaker, Limit, enqueue_batch, enqueue_many, tenant_number
 from django_pgjobs import operations as ops
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.operations import force_stop
-from django_pgjobs.administration.operations.schedules import put_schedule
-from django_pgjobs.administration.operations.tenant_erasure import erase_tenant
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule, JobBatch, TenantConfig
 from django_pgjobs.models.internal import LimitOverride
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions import force_stop
+from django_pgjobs.operations.actions.schedules import put_schedule
+from django_pgjobs.operations.actions.tenant_erasure import erase_tenant
 from django_pgjobs.schema.job_data import DATA_LOCATIONS
 from django_pgjobs.signals import jobs_cancelled
 from django_pgjobs.states import SETTLE

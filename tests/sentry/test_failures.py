@@ -12,7 +12,7 @@ pytest.importorskip("sentry_sdk")
 import sentry_sdk
 
 from django_pgjobs import get_job
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.sentry import capture_loss
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop

@@ -13,7 +13,7 @@ pytest.importorskip("cronsim")
 from cronsim import CronSim
 
 from django_pgjobs import ScheduleOptions
-from django_pgjobs.definitions.schedules.timetables import read_timetable
+from django_pgjobs.cron.timetables import read_timetable
 from django_pgjobs.sentry.check_ins import build_monitor_config
 
 START = datetime(2027, 1, 1, 0, 0, 30, tzinfo=UTC)

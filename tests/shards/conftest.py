@@ -11,7 +11,7 @@ from django.db import connections
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.migrations._sql import make_tables
-from django_pgjobs.observability.database.schema import list_unapplied_migrations
+from django_pgjobs.monitoring.database.schema import list_unapplied_migrations
 from django_pgjobs.store.shards.ids import number_shard
 from tests.fixtures.database import database, empty_tables
 from tools.machine import free_port

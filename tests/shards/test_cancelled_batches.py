@@ -7,10 +7,10 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import enqueue_batch
-from django_pgjobs.administration.access.system_actors import SystemActor
-from django_pgjobs.administration.operations.batches import begin_cancellation
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions.batches import begin_cancellation
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
 from django_pgjobs.shards import ask_each, on_shard, shard_of
 from django_pgjobs.testing import run_jobs
 from tests import factories

@@ -12,9 +12,9 @@ from django.contrib.auth.models import Permission, User
 from django.core.management import call_command, get_commands
 
 from django_pgjobs import operations as ops
-from django_pgjobs.administration.bulk import KINDS
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import AuditEntry, BulkAct, Limit
+from django_pgjobs.operations.bulk import KINDS
 from django_pgjobs.shards import ask_each, on_shard
 from tests import factories
 

@@ -10,10 +10,10 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from tests.alerts.conftest import smtp
 from tests.docs.blocks import DOCS, blocks_of
 from tests.fixtures.database import database, url_of
 from tests.fixtures.workers import PATIENCE, wait_until
+from tests.monitoring.alerts.conftest import smtp
 from tools.machine import free_port
 
 from .conftest import make_shard

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 
 from django_pgjobs import get_job, operations
-from django_pgjobs.administration.operations.inspections import start_inspection
 from django_pgjobs.models import ActiveJob, AuditEntry
+from django_pgjobs.operations.actions.inspections import start_inspection
 from django_pgjobs.shards import on_shard
 from tests import factories
 

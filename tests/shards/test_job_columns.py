@@ -16,12 +16,12 @@ from django.db import connections
 from django.urls import reverse
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations import clone, run_schedule
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, carried_columns

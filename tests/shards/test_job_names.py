@@ -8,10 +8,10 @@ import pytest
 from django.core.management import call_command
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.moves import OTHER_SHARD
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.job_names import JobPause
+from django_pgjobs.operations.actions.moves import OTHER_SHARD
 from django_pgjobs.shards import ask_each
 from django_pgjobs.testing import run_jobs
 

@@ -8,7 +8,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import Limit
-from django_pgjobs.definitions.arguments.encryption import encrypt_arguments, new_key
+from django_pgjobs.definitions.privacy.encryption import encrypt_arguments, new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.operations import TenantMove, change_limit, change_tenant, pause_tenant

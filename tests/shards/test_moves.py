@@ -14,20 +14,6 @@ from django.core.management import CommandError, call_command
 from django.db import Error, IntegrityError, connections, transaction
 
 from django_pgjobs import enqueue_batch, get_job, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations import (
-    open_breaker,
-    pause,
-    pause_job,
-    redrive,
-    tenant_moves,
-)
-from django_pgjobs.administration.operations.schedules import (
-    pause_schedule,
-    put_schedule,
-    run_schedule,
-)
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
 from django_pgjobs.models import (
@@ -42,6 +28,20 @@ from django_pgjobs.models import (
 )
 from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.models.steps import JobCursor
+from django_pgjobs.operations.actions import (
+    open_breaker,
+    pause,
+    pause_job,
+    redrive,
+    tenant_moves,
+)
+from django_pgjobs.operations.actions.schedules import (
+    pause_schedule,
+    put_schedule,
+    run_schedule,
+)
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.shards import ask_each, on_shard, shard_of
 from django_pgjobs.store.shards.moves import list_prepared
 from django_pgjobs.store.sql import statement

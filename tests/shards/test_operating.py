@@ -14,17 +14,17 @@ from django.db import connections
 from prometheus_client import CollectorRegistry
 
 from django_pgjobs import get_job
-from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.administration.operations import cancel, cancel_matching, pause
-from django_pgjobs.administration.operations.erasure import Person, erase
-from django_pgjobs.administration.operations.schedules import put_schedule
-from django_pgjobs.administration.privacy.sweeping import sweep
 from django_pgjobs.conf import get_shards
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, ShardUnavailable
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import AuditEntry, CronSchedule, QueueConfig, TenantConfig
-from django_pgjobs.observability.metrics import register
+from django_pgjobs.monitoring.metrics import register
+from django_pgjobs.operations.actions import cancel, cancel_matching, pause
+from django_pgjobs.operations.actions.erasure import Person, erase
+from django_pgjobs.operations.actions.schedules import put_schedule
+from django_pgjobs.operations.filters import UnfinishedFilter
+from django_pgjobs.operations.privacy.sweeping import sweep
 from django_pgjobs.shards import ask_each, on_shard
 from django_pgjobs.testing import run_jobs
 from tests import factories

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
 from django_pgjobs.shards import on_shard
 from django_pgjobs.testing import run_jobs
 from tests.producer.attempts import running

@@ -10,15 +10,15 @@ from django.core.management import call_command
 from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, operations
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.administration.operations.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
 from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule
-from django_pgjobs.observability.database.schema import explain_unusable
+from django_pgjobs.monitoring.database.schema import explain_unusable
 from django_pgjobs.operations import delete_schedule
+from django_pgjobs.operations.actions.schedules import pause_schedule, put_schedule
+from django_pgjobs.operations.filters import UnfinishedFilter
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.shards import ask_each, on_shard, shard_for, shard_of
 from django_pgjobs.testing import (
     advance,

@@ -9,9 +9,9 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.exceptions import EnqueueError, OperationError
 from django_pgjobs.models.steps import JobMessage, JobStep
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
 from django_pgjobs.shards import on_shard
 from django_pgjobs.store.steps import insert_message
 from django_pgjobs.testing import advance, run_jobs

@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 
 from django_pgjobs import JobContext, operations
-from django_pgjobs.administration.operations.tenant_moves import TenantMove
+from django_pgjobs.operations.actions.tenant_moves import TenantMove
 from django_pgjobs.testing import run_jobs
 
 from .conftest import layout

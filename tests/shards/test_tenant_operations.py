@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from django_pgjobs import operations as ops
-from django_pgjobs.administration.operations.reassignments import OTHER_SHARD
 from django_pgjobs.models import ActiveJob, TenantConfig
+from django_pgjobs.operations.actions.reassignments import OTHER_SHARD
 from django_pgjobs.shards import ask_each, on_shard
 from tests import factories
 

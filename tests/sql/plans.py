@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 
-from django_pgjobs.observability.database.plans import nodes, sources
+from django_pgjobs.monitoring.database.plans import nodes, sources
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.sql import statement
 

@@ -12,7 +12,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from django_pgjobs.observability.database.plans import _find_plan_problems, judge_statements, nodes
+from django_pgjobs.monitoring.database.plans import _find_plan_problems, judge_statements, nodes
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.sql import statement
 from tests.fixtures.database import database

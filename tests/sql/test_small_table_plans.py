@@ -5,7 +5,7 @@ from __future__ import annotations
 import psycopg
 import pytest
 
-from django_pgjobs.observability.database.plans import nodes
+from django_pgjobs.monitoring.database.plans import nodes
 from tests.fixtures.database import database
 from tests.sql.statements import PROTOCOL
 

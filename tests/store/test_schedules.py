@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.observability.database.plans import nodes
+from django_pgjobs.monitoring.database.plans import nodes
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store import schedules
 from django_pgjobs.store.monitoring.explain import explain

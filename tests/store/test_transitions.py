@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations import actions
 from django_pgjobs.states import MAX_AGE, TRANSITIONS, JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs, reschedule_jobs
 from django_pgjobs.store.breakers import release_held_jobs
@@ -60,7 +60,7 @@ def depend(connection, job, parent):
 def redrive_behind(connection, job):
     """Redrive a job that waits for another one."""
     depend(connection, job, factories.pending_job(id=job.id - 1, generation=1))
-    operations.redrive(None, [job.id])
+    actions.redrive(None, [job.id])
 
 
 def redrive_parent(connection, job):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Breaker, get_job, models
-from django_pgjobs.administration.operations import open_breaker
-from django_pgjobs.administration.operations.breakers import probe_breaker
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import InvalidHandler
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
+from django_pgjobs.operations.actions import open_breaker
+from django_pgjobs.operations.actions.breakers import probe_breaker
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.finish import outcome_counter
 

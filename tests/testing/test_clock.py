@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from django_pgjobs.administration.operations import pause
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions import pause
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop

@@ -15,11 +15,11 @@ from django.db.models.functions import Now
 from django.utils import timezone
 
 from django_pgjobs import Breaker, JobContext, Limit, enqueue_many
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import pause
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.connections.placeholders import numbered
 from django_pgjobs.store.sql import statement, statement_names
 from django_pgjobs.testing import advance, assert_enqueued, make_job, run_jobs

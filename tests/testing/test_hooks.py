@@ -8,9 +8,9 @@ import pytest
 from django.utils import translation
 
 from django_pgjobs import JobContext, signals
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import actions
 from django_pgjobs.testing import advance, run_jobs
 
 pytestmark = pytest.mark.usefixtures("both_kinds")
@@ -74,7 +74,7 @@ def test_a_job_that_never_ran_runs_the_hook_and_sends_a_signal(charge, calls):
         behind = charge.using(after=cancelled).enqueue(order_id=2)
         expired = charge.using(delay=timedelta(days=1), expires=timedelta(hours=1))
         expired = expired.enqueue(order_id=3)
-        operations.cancel(None, [cancelled.id])
+        actions.cancel(None, [cancelled.id])
         advance("2 days")
         run_jobs()
         run_jobs()
@@ -150,7 +150,7 @@ def test_the_hook_gets_the_meta_and_language_of_the_job(declare, settings, calls
         case "lost":
             run_jobs(crash_after="claim")
         case "cancelled":
-            operations.cancel(None, [job.id])
+            actions.cancel(None, [job.id])
         case "expired":
             advance("1 day")
     run_jobs(raise_errors=False)

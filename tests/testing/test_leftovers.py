@@ -13,8 +13,8 @@ from contextlib import suppress
 import pytest
 from django.utils.functional import SimpleLazyObject
 
-from django_pgjobs.definitions.attempts.timeouts import uninterruptible
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.handler.timeouts import uninterruptible
 from django_pgjobs.testing import run_jobs
 from tests.fixtures.workers import PATIENCE, state_of, wait_until
 from tests.tiers import sample

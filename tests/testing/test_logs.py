@@ -9,7 +9,7 @@ import pytest
 from django.test import override_settings
 
 from django_pgjobs import ChunkedJob
-from django_pgjobs.definitions.attempts.logs import MAX_CHARACTERS, MAX_ENTRIES
+from django_pgjobs.handler.logs import MAX_CHARACTERS, MAX_ENTRIES
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.suite_settings import base_settings

@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import actions
 from django_pgjobs.states import JobStatus
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests import factories
@@ -42,7 +42,7 @@ def test_a_delayed_job_keeps_its_delay():
 
 
 def test_pauses_and_caps_do_not_interfere():
-    operations.pause(None, "default")
+    actions.pause(None, "default")
     factories.TenantConfigFactory(tenant_id=1, max_concurrent_jobs=0)
 
     assert make_job(noop.using(tenant=1), "running").status == "running"

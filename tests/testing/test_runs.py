@@ -27,9 +27,9 @@ from django_pgjobs import (
     models,
     signals,
 )
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import JobTimeout, LeaseLost, UnknownJob
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import actions
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.testing import JobRun, advance, assert_enqueued, enqueued, run_jobs, runs
 from tests import factories
@@ -493,11 +493,11 @@ def test_signals_are_sent():
 
 
 def test_a_paused_queue_stays_as_it_is():
-    operations.pause(None, "default")
+    actions.pause(None, "default")
     noop.enqueue()
 
     assert run_jobs() == []
-    operations.resume(None, "default")
+    actions.resume(None, "default")
     assert len(run_jobs()) == 1
 
 
@@ -517,10 +517,10 @@ def test_a_breaker_blocks_jobs_until_it_is_closed(declare):
         pass
 
     pay.enqueue()
-    operations.open_breaker(None, "bank")
+    actions.open_breaker(None, "bank")
 
     assert run_jobs() == []
-    operations.close_breaker(None, "bank")
+    actions.close_breaker(None, "bank")
     assert len(run_jobs()) == 1
 
 
@@ -650,7 +650,7 @@ def test_a_rate_limit_stays_closed_for_its_whole_period(declare, by):
 def test_a_handler_may_cancel_its_own_job(declare):
     @declare
     def cancel_itself(context: JobContext) -> None:
-        operations.cancel(None, [context.id])
+        actions.cancel(None, [context.id])
 
     cancel_itself.enqueue()
 

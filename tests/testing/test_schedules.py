@@ -8,10 +8,10 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations.schedules import pause_schedule, put_schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.actions.schedules import pause_schedule, put_schedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import advance, enqueued, run_jobs
 from tests.app.jobs import echo, noop
 

@@ -10,8 +10,8 @@ from contextlib import suppress
 import pytest
 
 from django_pgjobs import Cancel, Retry, Snooze, keep_partial_work
-from django_pgjobs.definitions.attempts.timeouts import has_timed_out
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.handler.timeouts import has_timed_out
 from django_pgjobs.testing import run_jobs
 
 pytestmark = pytest.mark.django_db

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import enqueue_old_version, run_jobs
 

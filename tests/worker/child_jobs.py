@@ -14,10 +14,10 @@ from contextvars import ContextVar, copy_context
 
 from django.apps import AppConfig
 
-from django_pgjobs.definitions.attempts.context import mark_cancelled
-from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.handler.context import mark_cancelled
+from django_pgjobs.handler.lifecycle import Lifecycle
 from django_pgjobs.worker.pools import child
 from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
 from django_pgjobs.worker.run.stopping.origins import is_fenced

@@ -7,7 +7,7 @@ from collections import deque
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
+from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight, add_waiting, take_all

@@ -10,14 +10,14 @@ import pytest
 from django.db.models import F
 
 from django_pgjobs import monitoring
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CronSchedule, JobWorker
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from django_pgjobs.worker.checkups import Checkup
 from tests import factories
-from tests.administration.schedule_code import JOB, code
-from tests.observability.findings import output_of
+from tests.monitoring.findings import output_of
+from tests.operations.schedule_code import JOB, code
 
 pytestmark = pytest.mark.usefixtures("tables")
 

@@ -7,12 +7,12 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import Breaker, Limit, enqueue, job, operations, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations.schedules import run_schedule
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler, OperationError
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.actions.schedules import run_schedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories

@@ -23,7 +23,7 @@ from django_pgjobs.worker import options as worker_options
 from django_pgjobs.worker.resources import available_memory
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job
-from tests.observability.backlogs import ago, problems_of
+from tests.monitoring.backlogs import ago, problems_of
 from tests.worker.job_mix import mixed_registry, new_worker
 from tests.worker.stepped import options_of, stepped_worker
 

@@ -10,8 +10,8 @@ from django.core.management import call_command
 from django.db import connection
 
 from django_pgjobs import operations
-from django_pgjobs.definitions.arguments.encryption import encrypt_arguments, new_key
 from django_pgjobs.definitions.declarations import list_declarations
+from django_pgjobs.definitions.privacy.encryption import encrypt_arguments, new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.enqueue import store_declarations

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.exceptions import JobInterrupted
+from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success, start_attempts

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Limit
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.startup_checks import StartupChecks
 from tests import factories
-from tests.observability.backlogs import blocked, problems_of, site
+from tests.monitoring.backlogs import blocked, problems_of, site
 from tests.worker.options import worker_options
 
 __all__ = ["site"]

@@ -10,9 +10,9 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import Cancel
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ProcessDied
+from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.store.finish import end_attempts
@@ -20,7 +20,7 @@ from django_pgjobs.store.maintenance.upkeep import delete_lost_workers
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.failures import process_died
 from tests import factories
-from tests.observability.backlogs import health_of
+from tests.monitoring.backlogs import health_of
 from tests.store import calls
 from tests.worker.finishing import claim
 from tests.worker.running import call_handler

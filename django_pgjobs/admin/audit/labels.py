@@ -6,12 +6,12 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ...administration.access.actors import display_actor_name
 from ...models import AuditEntry
+from ...operations.access.actors import display_actor_name
 from ...schema.gate_names import gate_label
 from ...states import JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 
 #: The most job ids that are shown in place of a missing subject.
 _IDS_SHOWN: Final = 3

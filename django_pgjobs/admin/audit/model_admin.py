@@ -9,8 +9,8 @@ from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
 
-from ...administration.access.tenants import tenant_scope
 from ...models import AuditEntry
+from ...operations.access.tenants import tenant_scope
 from ..common.base import ReadOnlyAdmin
 from ..lazy import views
 

@@ -14,18 +14,18 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, Ht
 from django.utils import timezone
 from django.utils.text import capfirst
 
-from ...administration import bulk
-from ...administration.access.actors import actor_name, has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.bulk.work import count_recent_outcomes
-from ...administration.tenant_names import find_tenant_id, replace_hashed_ids
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...parsing.tenants import may_be_hash
+from ...operations import bulk
+from ...operations.access.actors import actor_name, has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.bulk.work import count_recent_outcomes
+from ...operations.tenant_names import find_tenant_id, replace_hashed_ids
 from ...shards import on_shard
 from ...store.redrives import OutcomeCounts
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.parsing.tenants import may_be_hash
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, parse_url_id

@@ -27,15 +27,15 @@ from django.template.response import TemplateResponse
 from django.urls import URLPattern, path
 from django.utils.text import capfirst
 
-from ...administration.access.actors import is_in_tenant_scope
-from ...administration.access.audit import audit_origin, record
-from ...administration.access.tenants import filter_by_tenants, may_access_tenant, tenant_scope
 from ...conf import get_settings
 from ...definitions.definition import is_text
+from ...operations.access.actors import is_in_tenant_scope
+from ...operations.access.audit import audit_origin, record
+from ...operations.access.tenants import filter_by_tenants, may_access_tenant, tenant_scope
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from .edits import ChangeFormMixin, lock_row
 from .fields import IntegerField, TenantIdInput
 from .links import admin_url

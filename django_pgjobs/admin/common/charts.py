@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 from django.utils.formats import date_format
 
-from ...observability.database.findings import format_number
-from ...observability.durations import duration, local_time
-from ...translation import gettext as _
+from ...monitoring.database.findings import format_number
+from ...monitoring.durations import duration, local_time
+from ...utils.translation import gettext as _
 
 #: The height of a sparkline, and the width of its bars including their gap, in pixels.
 SPARKLINE_HEIGHT: Final = 24

@@ -9,7 +9,7 @@ from typing import Any, Final
 from django.contrib import admin
 from django.utils import timezone
 
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 
 #: Shown for a missing value.
 NOTHING: Final = "-"

@@ -19,7 +19,7 @@ from django.utils.text import Truncator
 from ...conf import get_connection, get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...store.edits import lock_edit
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from .shards import ask_first_available
 
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 
 from django import forms
 
-from ...administration.typed_tenants import read_tenant
 from ...definitions.definition import JobDefinition
-from ...observability.durations import local_time
-from ...parsing import ParseError, parse_datetime, parse_duration, parse_integer
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...monitoring.durations import local_time
+from ...operations.typed_tenants import read_tenant
+from ...utils.parsing import ParseError, parse_datetime, parse_duration, parse_integer
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
 

@@ -17,7 +17,7 @@ from django.urls import NoReverseMatch
 from django.utils.html import format_html
 
 from ...models import ActiveJob, CompletedJob
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from .links import admin_url, is_on_site
 from .nonces import nonce_attribute
 

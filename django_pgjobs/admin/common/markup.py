@@ -11,9 +11,9 @@ from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.text import Truncator
 
-from ...observability.durations import duration
-from ...observability.jobs.tracebacks import own_frames
-from ...observability.status.problems import format_job_count
+from ...monitoring.durations import duration
+from ...monitoring.jobs.tracebacks import own_frames
+from ...monitoring.status.problems import format_job_count
 from .columns import format_local_time
 
 #: Shown for an unknown value.

@@ -6,7 +6,7 @@ from django.contrib import messages
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import capfirst
 
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from .base import ExtraPagesAdmin
 from .links import admin_url
 from .markup import shorten

@@ -29,11 +29,11 @@ from django.db.models.functions import Now
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.safestring import SafeData, SafeString
 
-from ...administration.access.audit import collect_entries
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...models.internal import FormPost
-from ...translation import gettext as _
+from ...operations.access.audit import collect_entries
+from ...utils.translation import gettext as _
 from .links import overview_url
 from .nonces import TOKEN_FIELD
 from .shards import View, ask_first_available

@@ -17,13 +17,13 @@ from django.db import NotSupportedError
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.http import urlencode
 
-from ...administration.access.tenants import tenant_scope
-from ...administration.tenant_names import find_tenant_id
 from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
+from ...operations.access.tenants import tenant_scope
+from ...operations.tenant_names import find_tenant_id
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from .links import admin_url, overview_url, parse_url_id
 
 SHARD_PARAMETER: Final = "shard"

@@ -12,14 +12,14 @@ from django.db.models import Q, QuerySet, Value
 from django.http import HttpRequest
 from django.urls import NoReverseMatch
 
-from ...administration.access.actors import has_permission
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import Breaker, CronSchedule, JobBatch, Limit, Quota
 from ...models.internal import JobPlace
+from ...operations.access.actors import has_permission
 from ...schema.gate_names import GROUP
 from ...schema.mail_names import EMAIL_BREAKER
-from ...translation import gettext_lazy as _
+from ...utils.translation import gettext_lazy as _
 from .links import NO_PAGE, admin_url, is_on_site, overview_url
 from .shards import shard_of_page, with_shard
 from .tenancy import shows_tenants

@@ -8,12 +8,12 @@ from typing import Any, Final
 import django
 from django import template
 
-from ...administration.access.actors import display_actor_name
-from ...administration.tenant_names import format_tenant, replace_hashed_ids
-from ...observability.durations import duration
-from ...observability.jobs.holds import translate_breaker_reason
-from ...observability.tenant_keys import read_tenant_labels
-from ...translation import gettext as _
+from ...monitoring.durations import duration
+from ...monitoring.jobs.holds import translate_breaker_reason
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.actors import display_actor_name
+from ...operations.tenant_names import format_tenant, replace_hashed_ids
+from ...utils.translation import gettext as _
 from ..audit.labels import describe_entry, reason_to_stop
 from ..jobs.search import prefixed
 from ..overview.page import overview

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 
 from django.http import HttpRequest
 
-from ...administration.access.tenants import tenant_scope
-from ...administration.tenant_names import find_hashed_ids, replace_hashed_ids
-from ...observability.tenant_keys import read_tenant_labels
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.tenants import tenant_scope
+from ...operations.tenant_names import find_hashed_ids, replace_hashed_ids
 from .base import may_see_payloads
 
 

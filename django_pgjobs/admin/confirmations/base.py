@@ -23,9 +23,9 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ...administration.access.actors import User, has_permission
-from ...administration.access.tenants import tenant_scope
 from ...exceptions import OperationError, PermissionRequired
+from ...operations.access.actors import User, has_permission
+from ...operations.access.tenants import tenant_scope
 from ...shards import on_shard
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField

@@ -6,7 +6,7 @@ Other pages link here with a filter, or with the ``id`` of each selected job::
     admin_url(request, "activejob", "cancel", job="shop.jobs.mail", queue="email", tenant=7)
 
 The parameters are the fields of ``UnfinishedFilter`` and ``UnsuccessfulFilter``. The maintenance
-process does the work: see ``administration.bulk``.
+process does the work: see ``operations.bulk``.
 
 The page counts the matching jobs on each shard, and its form posts those counts back as
 ``counted``. If more jobs match by then, nothing is done, and the page asks again. It then offers
@@ -31,30 +31,30 @@ from django.core.exceptions import BadRequest
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.html import format_html
 
-from ...administration import bulk
-from ...administration.bulk import Preview
-from ...administration.bulk.previews import preview_shard
-from ...administration.cron.overlapping_runs import describe_overlap
-from ...administration.dependents import describe_dependents
-from ...administration.enqueue_notes import warn_of_queue
-from ...administration.filters import (
+from ...conf import get_settings
+from ...exceptions import OperationError
+from ...models import AuditEntry
+from ...monitoring.database.findings import format_number
+from ...monitoring.durations import local_time
+from ...operations import bulk
+from ...operations.actions.selection import find_batches
+from ...operations.actions.step_forecasts import REPEATS_FAILURE
+from ...operations.bulk import Preview
+from ...operations.bulk.previews import preview_shard
+from ...operations.dependents import describe_dependents
+from ...operations.enqueue_notes import warn_of_queue
+from ...operations.filters import (
     ChosenJobs,
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
     require_selection,
 )
-from ...administration.operations.selection import find_batches
-from ...administration.operations.step_forecasts import REPEATS_FAILURE
-from ...conf import get_settings
-from ...exceptions import OperationError
-from ...models import AuditEntry
-from ...observability.database.findings import format_number
-from ...observability.durations import local_time
+from ...operations.schedules.overlapping_runs import describe_overlap
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy, ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import BIGINT, ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url, parse_url_id
 from ..common.shards import ask_available_shards, shard_down_message, with_shard

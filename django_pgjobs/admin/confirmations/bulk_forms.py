@@ -9,16 +9,16 @@ from typing import Any, Final
 from django import forms
 from django.http import QueryDict
 
-from ...administration.bulk import Pace
-from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ...administration.operations import validate_job_ids
-from ...administration.operations.moves import check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...observability.durations import local_time
-from ...parsing import ParseError, parse_datetime, parse_decimal
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...monitoring.durations import local_time
+from ...operations.actions import validate_job_ids
+from ...operations.actions.moves import check_destination
+from ...operations.bulk import Pace
+from ...operations.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ...utils.parsing import ParseError, parse_datetime, parse_decimal
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import BIGINT, is_storable, reason_field
 from ..common.fields import IntegerField, TenantField
 from ..common.links import parse_url_id

@@ -10,16 +10,16 @@ from django.db.models import Q, QuerySet
 from django.utils import timezone
 from django.utils.text import Truncator
 
-from ...administration.bulk import Preview
-from ...administration.operations.forecasts import CANCELLED_AGAIN
 from ...conf import get_settings
 from ...models import CompletedJob, JobAttempt
-from ...observability.database.findings import format_number
-from ...observability.durations import duration
-from ...observability.jobs.obstacles import attempts_of
+from ...monitoring.database.findings import format_number
+from ...monitoring.durations import duration
+from ...monitoring.jobs.obstacles import attempts_of
+from ...operations.actions.forecasts import CANCELLED_AGAIN
+from ...operations.bulk import Preview
 from ...states import JobStatus
-from ...translation import gettext as _
-from ...translation import ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import ngettext
 from ..overview.hosts import claiming_workers
 
 #: The cause of a failure this recent is probably not fixed yet.

@@ -14,9 +14,9 @@ from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponseRedirect
 
-from ...administration.access.actors import User, has_permission
+from ...operations.access.actors import User, has_permission
 from ...shards import on_shard
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import GuardedAdmin, is_valid_pk
 
 

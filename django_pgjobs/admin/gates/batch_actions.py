@@ -6,16 +6,16 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration import bulk
-from ...administration.access.actors import User
-from ...administration.filters import UnfinishedFilter
-from ...administration.operations import CANCEL_JOB, cancel
-from ...administration.operations.batches import begin_cancellation
-from ...administration.operations.selection import BATCH
 from ...exceptions import OperationError
 from ...models import ActiveJob, JobBatch
+from ...operations import bulk
+from ...operations.access.actors import User
+from ...operations.actions import CANCEL_JOB, cancel
+from ...operations.actions.batches import begin_cancellation
+from ...operations.actions.selection import BATCH
+from ...operations.filters import UnfinishedFilter
 from ...shards import on_shard_of
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin
 from ..confirmations.base import Prompt, RowConfirmation
 from ..jobs.tables import hides_some_jobs, visible_rows

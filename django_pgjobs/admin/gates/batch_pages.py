@@ -21,13 +21,13 @@ from django.http import HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.http import urlencode
 
-from ...administration.access.actors import has_permission
-from ...administration.operations import REDRIVE_JOB
-from ...administration.tenant_names import format_tenant
 from ...conf import get_connection
 from ...models import ActiveJob, AuditEntry, JobBatch
-from ...observability.durations import duration
-from ...observability.tenant_keys import read_tenant_labels
+from ...monitoring.durations import duration
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.actors import has_permission
+from ...operations.actions import REDRIVE_JOB
+from ...operations.tenant_names import format_tenant
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -36,7 +36,7 @@ from ...store.monitoring.lists import (
     list_batches,
     list_steps,
 )
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import BIGINT, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import parse_url_id

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 from django.http import HttpRequest
 
-from ...administration import operations
-from ...administration.access.actors import User, has_permission
-from ...administration.job_names import without_included
-from ...administration.tenant_names import replace_hashed_ids
 from ...models import Breaker
-from ...translation import gettext as _
+from ...operations import actions
+from ...operations.access.actors import User, has_permission
+from ...operations.job_names import without_included
+from ...operations.tenant_names import replace_hashed_ids
+from ...utils.translation import gettext as _
 from ..common.tenant_labels import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
@@ -34,7 +34,7 @@ def _open_prompt(breaker: Breaker) -> Prompt:
 
 
 def _open(user: User, breaker: Breaker, reason: str) -> str:
-    operations.open_breaker(user, breaker.pk, reason=reason)
+    actions.open_breaker(user, breaker.pk, reason=reason)
     return _("Breaker %(name)s is open.") % {"name": breaker.label}
 
 
@@ -50,18 +50,18 @@ def _close_prompt(breaker: Breaker) -> Prompt:
 
 
 def _close(user: User, breaker: Breaker, reason: str) -> str:
-    operations.close_breaker(user, breaker.pk, reason=reason)
+    actions.close_breaker(user, breaker.pk, reason=reason)
     return _("Breaker %(name)s is closed.") % {"name": breaker.label}
 
 
 OPEN: Final[RowConfirmation[Breaker]] = RowConfirmation(
-    permission=operations.MANAGE_BREAKER,
+    permission=actions.MANAGE_BREAKER,
     prompt=_open_prompt,
     run=_open,
     is_dangerous=True,
 )
 CLOSE: Final[RowConfirmation[Breaker]] = RowConfirmation(
-    permission=operations.MANAGE_BREAKER, prompt=_close_prompt, run=_close
+    permission=actions.MANAGE_BREAKER, prompt=_close_prompt, run=_close
 )
 
 

@@ -8,12 +8,12 @@ from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
+from ...operations.access.actors import has_permission
 from ...shards import on_shard
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.lists import ReadOnlyListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views
@@ -33,11 +33,11 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
 
     @property
     def direct_actions(self) -> dict[str, DirectAction]:
-        operations = views.operations
-        permission = operations.MANAGE_BREAKER
+        actions = views.actions
+        permission = actions.MANAGE_BREAKER
         return {
-            "open_breakers": DirectAction(permission, for_each(operations.open_breaker)),
-            "close_breakers": DirectAction(permission, for_each(operations.close_breaker)),
+            "open_breakers": DirectAction(permission, for_each(actions.open_breaker)),
+            "close_breakers": DirectAction(permission, for_each(actions.close_breaker)),
         }
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
@@ -48,7 +48,7 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may open, close and probe breakers."""
-        return has_permission(request.user, views.operations.MANAGE_BREAKER)
+        return has_permission(request.user, views.actions.MANAGE_BREAKER)
 
     @admin.action(description=gettext_lazy("Probe selected breakers"), permissions=["manage"])
     def probe_breakers(self, request: HttpRequest, queryset: models.QuerySet[Breaker]) -> None:

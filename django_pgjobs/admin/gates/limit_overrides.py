@@ -15,13 +15,6 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.operations.limit_keys import (
-    find_limit_declarations,
-    override_key,
-    stored_key,
-)
-from ...administration.operations.limits import COLUMNS
-from ...administration.typed_keys import read_key_part
 from ...conf import get_connection, get_shards
 from ...definitions.definition import is_text
 from ...definitions.gates.keys import LONGEST, shared_key, split_key
@@ -29,13 +22,20 @@ from ...definitions.gates.limits import Limit as Declaration
 from ...exceptions import OperationError
 from ...models import Limit
 from ...models.internal import LimitOverride
-from ...observability.durations import duration
+from ...monitoring.durations import duration
+from ...operations.actions.limit_keys import (
+    find_limit_declarations,
+    override_key,
+    stored_key,
+)
+from ...operations.actions.limits import COLUMNS
+from ...operations.typed_keys import read_key_part
 from ...schema.gate_names import LIMIT
 from ...shards import ask_each, on_shard
 from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.stuck import list_limit_rules
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ConfigAdmin, ExtraPagesAdmin, is_storable, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import TenantField, count_field

@@ -17,21 +17,21 @@ from django.db.models import Model, Q, QuerySet
 from django.http import HttpRequest
 from django.utils import timezone
 
-from ...administration.access.actors import has_permission
-from ...administration.operations import MANAGE_BREAKER
-from ...administration.operations.limit_keys import find_limit_declarations
-from ...administration.operations.limits import CHANGE_LIMIT
-from ...administration.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
-from ...observability.durations import duration, local_time
-from ...observability.tenant_keys import read_tenant_labels
-from ...parsing.tenants import hash_text_key
+from ...monitoring.durations import duration, local_time
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.actors import has_permission
+from ...operations.actions import MANAGE_BREAKER
+from ...operations.actions.limit_keys import find_limit_declarations
+from ...operations.actions.limits import CHANGE_LIMIT
+from ...operations.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
-from ...translation import gettext as _
+from ...utils.parsing.tenants import hash_text_key
+from ...utils.translation import gettext as _
 from ..common.base import may_see_payloads
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage

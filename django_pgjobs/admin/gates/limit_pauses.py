@@ -13,14 +13,14 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.access.actors import Actor
-from ...administration.operations.limit_keys import override_key
-from ...administration.operations.limits import CHANGE_LIMIT, COLUMNS, override_limit
 from ...conf import get_shards
 from ...exceptions import OperationError
 from ...models import Limit
+from ...operations.access.actors import Actor
+from ...operations.actions.limit_keys import override_key
+from ...operations.actions.limits import CHANGE_LIMIT, COLUMNS, override_limit
 from ...shards import ask_each
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin
 from ..common.links import overview_url
 from ..confirmations.base import Confirmation

@@ -14,15 +14,15 @@ from typing import Final
 
 from django.db.models import Model, Q
 
-from ...administration.operations.limit_keys import find_limit_declarations
-from ...administration.typed_keys import read_keys
 from ...conf import get_connection
 from ...definitions.gates.limits import Limit
 from ...models import ActiveJob
 from ...models.internal import JobSeat, LimitOverride, LimitUse
-from ...parsing import ParseError
+from ...operations.actions.limit_keys import find_limit_declarations
+from ...operations.typed_keys import read_keys
 from ...schema.gate_names import LIMIT
 from ...store.gates.overrides import may_override_keys
+from ...utils.parsing import ParseError
 from ..common.timeouts import with_timeout
 
 #: The most keys that are taken from each table.

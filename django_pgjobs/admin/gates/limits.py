@@ -12,7 +12,7 @@ from django.http import HttpRequest, HttpResponse
 from ...exceptions import ShardUnavailable
 from ...models import Limit
 from ...shards import on_shard
-from ...translation import gettext_lazy
+from ...utils.translation import gettext_lazy
 from ..common.base import ConfigAdmin, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import count_field

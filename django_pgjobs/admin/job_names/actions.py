@@ -8,19 +8,19 @@ from django import forms
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration import operations
-from ...administration.access.actors import User
-from ...administration.access.tenants import tenant_scope
-from ...administration.enqueue_notes import describe_input, warn_of_options, warn_of_start
-from ...administration.operations.enqueueing import ENQUEUE_JOB, enqueue_job
 from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...parsing.tenants import mark_key_unknown, with_entered_key
+from ...operations import actions
+from ...operations.access.actors import User
+from ...operations.access.tenants import tenant_scope
+from ...operations.actions.enqueueing import ENQUEUE_JOB, enqueue_job
+from ...operations.enqueue_notes import describe_input, warn_of_options, warn_of_start
 from ...shards import on_shard
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.parsing.tenants import mark_key_unknown, with_entered_key
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import FutureTimeField, PauseEndField, TenantField
 from ..common.links import admin_url
@@ -85,7 +85,7 @@ class _Pause(_PauseConfirmation):
         return _context(request, name, title=title, button=_("Pause jobs"), paragraphs=[effect])
 
     def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
-        if operations.pause_job(user, name, **data):
+        if actions.pause_job(user, name, **data):
             return True, _("Job %(job)s is paused.")
         return False, _("Job %(job)s is already paused.")
 
@@ -97,7 +97,7 @@ class _Resume(_PauseConfirmation):
         return _context(request, name, title=title, button=_("Resume jobs"), paragraphs=[effect])
 
     def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
-        if operations.resume_job(user, name, **data):
+        if actions.resume_job(user, name, **data):
             return True, _("Job %(job)s was resumed.")
         return False, _("Job %(job)s is not paused.")
 
@@ -189,6 +189,6 @@ def _context(request: HttpRequest, name: str, *, button: str, **context: Any) ->
     return context | {"button": button, "crumb": button, "back": back, "parents": [(name, back)]}
 
 
-PAUSE_JOB: Final = _Pause(permission=operations.PAUSE_QUEUE, form=PauseJobForm)
-RESUME_JOB: Final = _Resume(permission=operations.PAUSE_QUEUE, form=ReasonForm)
+PAUSE_JOB: Final = _Pause(permission=actions.PAUSE_QUEUE, form=PauseJobForm)
+RESUME_JOB: Final = _Resume(permission=actions.PAUSE_QUEUE, form=ReasonForm)
 ENQUEUE: Final = _Enqueue(permission=ENQUEUE_JOB, form=EnqueueForm, template="pgjobs/enqueue.html")

@@ -20,7 +20,7 @@ from django.db.models.functions import Cast
 
 from ...conf import get_connection
 from ...models.job_names import JobPeriod
-from ...observability.status.problems import COUNT_AT_MOST
+from ...monitoring.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.server import read_now
 from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT

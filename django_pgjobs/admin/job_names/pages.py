@@ -16,16 +16,16 @@ from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 
-from ...administration.access.actors import has_permission
-from ...administration.access.tenants import tenant_scope
 from ...conf import get_connection, get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...definitions.retries import retry_duration
 from ...models import ActiveJob, CompletedJob
+from ...operations.access.actors import has_permission
+from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, SETTLE, JobStatus
 from ...store.pauses import JobPauseState, read_job_pauses
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin
 from ..common.charts import chart_of_counts, chart_of_times
 from ..common.links import admin_url

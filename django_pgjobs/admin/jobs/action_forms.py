@@ -5,7 +5,7 @@ from __future__ import annotations
 from django import forms
 
 from ...definitions.definition import PRIORITIES
-from ...translation import gettext_lazy
+from ...utils.translation import gettext_lazy
 from ..common.base import reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import IntegerField

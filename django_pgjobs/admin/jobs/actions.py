@@ -15,28 +15,28 @@ from django import forms
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ...administration import operations
-from ...administration.access.actors import User, has_permission
-from ...administration.dependents import describe_dependents
-from ...administration.filters import ChosenJobs
-from ...administration.operations.cancellations import cancel_with_children
-from ...administration.operations.cloning import CLONE_JOB, clone
-from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
-from ...administration.operations.priorities import prioritize
-from ...administration.operations.rescheduling import RESCHEDULE_JOB, replay_workflow, reschedule
 from ...celery.messages import find_task_id
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
-from ...observability.jobs.redrives import explain_refusal, warn_of_order
-from ...observability.jobs.repairs import describe_retry, find_repeated_failure
-from ...observability.jobs.restarts import warn_of_restart
-from ...observability.jobs.steps import find_wait, steps_of
+from ...monitoring.jobs.redrives import explain_refusal, warn_of_order
+from ...monitoring.jobs.repairs import describe_retry, find_repeated_failure
+from ...monitoring.jobs.restarts import warn_of_restart
+from ...monitoring.jobs.steps import find_wait, steps_of
+from ...operations import actions
+from ...operations.access.actors import User, has_permission
+from ...operations.actions.cancellations import cancel_with_children
+from ...operations.actions.cloning import CLONE_JOB, clone
+from ...operations.actions.inspections import VIEW_PAYLOAD, start_inspection
+from ...operations.actions.priorities import prioritize
+from ...operations.actions.rescheduling import RESCHEDULE_JOB, replay_workflow, reschedule
+from ...operations.dependents import describe_dependents
+from ...operations.filters import ChosenJobs
 from ...producer.handles.enqueued import get_job
 from ...schema.mail_names import is_sent_email
 from ...states import FINAL, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url
 from ..common.missing_rows import redirect_from_missing
@@ -107,7 +107,7 @@ class JobAction(Confirmation[BaseJob]):
     @property
     def is_redrive(self) -> bool:
         """Whether it is a redrive, either plain or from a step."""
-        return self.permission == operations.REDRIVE_JOB
+        return self.permission == actions.REDRIVE_JOB
 
     def exists_for(self, job: BaseJob) -> bool:
         """Return whether this kind of job has the action at all, whatever its status."""
@@ -241,7 +241,7 @@ class _RunAgainAction(JobAction):
     """Needs the permission to redrive as well as the permission to cancel."""
 
     def is_allowed(self, request: HttpRequest) -> bool:
-        return has_permission(request.user, operations.REDRIVE_JOB) and super().is_allowed(request)
+        return has_permission(request.user, actions.REDRIVE_JOB) and super().is_allowed(request)
 
 
 class _PriorityAction(JobAction):
@@ -319,10 +319,10 @@ def actions_for_job(
 
 
 def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    return redrive_result(job, operations.redrive(user, [job.pk], **data))
+    return redrive_result(job, actions.redrive(user, [job.pk], **data))
 
 
-def redrive_result(job: BaseJob, result: operations.Redrive) -> Result:
+def redrive_result(job: BaseJob, result: actions.Redrive) -> Result:
     """Return the result of a job's redrive, or raise OperationError."""
     if job.pk not in result.redriven and (reason := explain_refusal(job)):
         raise OperationError(reason)
@@ -348,7 +348,7 @@ def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    cancel = cancel_with_children if data.get("children") else operations.cancel
+    cancel = cancel_with_children if data.get("children") else actions.cancel
     result = cancel(user, [job.pk], reason=data["reason"])
     if job.pk in result.requested:
         return Result(_("The worker has been asked to stop the job."), job.pk)
@@ -362,7 +362,7 @@ def _inspect(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _force_stop(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    is_stopped = operations.force_stop(user, job.pk, reason=data["reason"])
+    is_stopped = actions.force_stop(user, job.pk, reason=data["reason"])
     text = _(
         "The job was force stopped. If its handler runs in a thread, it may still be running."
     )
@@ -370,7 +370,7 @@ def _force_stop(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _run_again(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    is_stopped = operations.force_stop(user, job.pk, run_again=True, **data)
+    is_stopped = actions.force_stop(user, job.pk, run_again=True, **data)
     return Result(_("The job was stopped and will run again.") if is_stopped else "", job.pk)
 
 
@@ -388,7 +388,7 @@ def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 REDRIVE: Final[JobAction] = _RedriveAction(
     label=gettext_lazy("Retry"),
-    permission=operations.REDRIVE_JOB,
+    permission=actions.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
     is_asking=False,
@@ -410,7 +410,7 @@ INSPECT: Final[JobAction] = JobAction(
 )
 CANCEL: Final[JobAction] = _CancelAction(
     label=gettext_lazy("Cancel job"),
-    permission=operations.CANCEL_JOB,
+    permission=actions.CANCEL_JOB,
     statuses=_UNFINISHED,
     run=_cancel,
     paragraphs=(
@@ -421,7 +421,7 @@ CANCEL: Final[JobAction] = _CancelAction(
 )
 FORCE_STOP: Final[JobAction] = _StopAction(
     label=gettext_lazy("Force stop"),
-    permission=operations.CANCEL_JOB,
+    permission=actions.CANCEL_JOB,
     statuses=frozenset({JobStatus.RUNNING}),
     run=_force_stop,
     paragraphs=(
@@ -440,7 +440,7 @@ FORCE_STOP: Final[JobAction] = _StopAction(
 )
 RUN_AGAIN: Final[JobAction] = _RunAgainAction(
     label=gettext_lazy("Stop and run again"),
-    permission=operations.CANCEL_JOB,
+    permission=actions.CANCEL_JOB,
     statuses=frozenset({JobStatus.RUNNING}),
     run=_run_again,
     paragraphs=(

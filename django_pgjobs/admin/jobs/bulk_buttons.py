@@ -10,7 +10,7 @@ from django.utils.http import urlencode
 
 from ...models.steps import JobStep
 from ...states import FINAL, JobStatus
-from ...translation import gettext_lazy
+from ...utils.translation import gettext_lazy
 from ..common.links import admin_url, is_on_site
 from ..confirmations.bulk import (
     CANCEL,

@@ -10,18 +10,18 @@ from typing import Any, Final
 from django import forms
 from django.http import QueryDict
 
-from ...definitions.arguments.encryption import upcast_arguments
-from ...definitions.arguments.files import referenced_files
-from ...definitions.arguments.inputs import reject_edits_of_hidden_state
-from ...definitions.arguments.masking import REDACTED, mask_arguments
-from ...definitions.arguments.typed_text import allows_none, format_input_text, read_argument
+from ...arguments.inputs import reject_edits_of_hidden_state
+from ...arguments.typed_text import allows_none, format_input_text, read_argument
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
+from ...definitions.files import referenced_files
+from ...definitions.privacy.encryption import upcast_arguments
+from ...definitions.privacy.masking import REDACTED, mask_arguments
 from ...definitions.registry import registry
 from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
 from ...models.jobs import BaseJob
-from ...parsing import ParseError
-from ...translation import gettext as _
+from ...utils.parsing import ParseError
+from ...utils.translation import gettext as _
 from ..common.fields import without_signature
 
 #: Longer values get a textarea.

@@ -17,27 +17,27 @@ from typing import Any, Final
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from ...administration.access.actors import display_message
-from ...administration.tenant_names import replace_hashed_ids
+from ...arguments.guards import unguard_payload
+from ...arguments.payloads import decode_stored
 from ...celery.display import mask_secrets, summarize
 from ...celery.messages import read_call
-from ...definitions.arguments.encryption import encrypted_names
-from ...definitions.arguments.files import referenced_files
-from ...definitions.arguments.guards import unguard_payload
-from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
-from ...definitions.arguments.payloads import decode_stored
-from ...definitions.attempts.progress import decode_progress
+from ...definitions.files import referenced_files
+from ...definitions.privacy.encryption import encrypted_names
+from ...definitions.privacy.masking import mask, mask_arguments, show_arguments
 from ...exceptions import UndecodablePayload
+from ...handler.progress import decode_progress
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import id_of_completing_job
-from ...observability.database.findings import format_number
-from ...observability.durations import duration
-from ...observability.jobs.steps import describe_wait
+from ...monitoring.database.findings import format_number
+from ...monitoring.durations import duration
+from ...monitoring.jobs.steps import describe_wait
+from ...operations.access.actors import display_message
+from ...operations.tenant_names import replace_hashed_ids
 from ...schema.gate_names import gate_label
 from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.markup import (
     NONE,
     distance,

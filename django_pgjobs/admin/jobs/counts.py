@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from django.db import models
 
-from ...observability.database.findings import format_number
+from ...monitoring.database.findings import format_number
 
 #: The number at which the count of one state stops.
 COUNTED_AT_MOST: Final = 10_000

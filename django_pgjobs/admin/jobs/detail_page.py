@@ -10,37 +10,36 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
-from ...administration.access.actors import display_message, has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.operations.cloning import options_of_copy
+from ...arguments.codec import Typed
+from ...arguments.payloads import decode_stored, not_stored_reason
+from ...arguments.typed_text import display
 from ...celery.display import format_json_value, show_call
 from ...celery.messages import find_task_id, read_call
 from ...conf import get_connection, get_settings
-from ...definitions.arguments.code import format_enqueue_code
-from ...definitions.arguments.codec import Typed
-from ...definitions.arguments.encryption import stored_arguments
-from ...definitions.arguments.files import referenced_files
-from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
-from ...definitions.arguments.payloads import decode_stored, not_stored_reason
-from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.encryption import CURSOR, RESULT
-from ...definitions.attempts.typed_results import result_data_for_display
+from ...definitions.files import referenced_files
+from ...definitions.privacy.encryption import stored_arguments
+from ...definitions.privacy.masking import mask, mask_arguments, show_arguments
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...handler.encryption import CURSOR, RESULT
+from ...handler.typed_results import result_data_for_display
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
-from ...observability.database.findings import format_number
-from ...observability.diagnosis import Condition, diagnose_row
-from ...observability.jobs.lock_waits import explain_lock_wait
-from ...observability.jobs.obstacles import attempts_of
-from ...observability.jobs.output import show_output
-from ...observability.jobs.restarts import describe_predecessor, warn_of_restart
-from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...observability.tenant_keys import tenant_labels_for_jobs
+from ...monitoring.database.findings import format_number
+from ...monitoring.diagnosis import Condition, diagnose_row
+from ...monitoring.jobs.lock_waits import explain_lock_wait
+from ...monitoring.jobs.obstacles import attempts_of
+from ...monitoring.jobs.output import show_output
+from ...monitoring.jobs.restarts import describe_predecessor, warn_of_restart
+from ...monitoring.jobs.tracebacks import Frame, count_frames, own_frames
+from ...monitoring.tenant_keys import tenant_labels_for_jobs
+from ...operations.access.actors import display_message, has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.actions.cloning import options_of_copy
 from ...schema.job_meta import DATA, TAGS
 from ...states import EXPECTED_FINGERPRINT, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_lock_holder, find_query
 from ...store.monitoring.server import read_only
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url, parse_url_id
 from ..common.markup import short_class_name
@@ -53,6 +52,7 @@ from ..steps.timeline import send_url
 from ..steps.workflow import Workflow, read_workflow
 from .actions import actions_for_job
 from .clone_form import CloneForm
+from .code import format_enqueue_code
 from .columns import progress_bar
 from .counts import Count, count_jobs
 from .events import link_workers, list_events

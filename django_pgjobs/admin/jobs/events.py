@@ -9,12 +9,12 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
-from ...definitions.attempts.encryption import show_log
+from ...handler.encryption import show_log
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from ...models.jobs import id_of_completing_job
+from ...operations.access.actors import has_permission
 from ...states import JobStatus
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.links import admin_url
 from ..common.pagers import Paged
 from ..steps.timeline import TimelineRow

@@ -8,13 +8,13 @@ from typing import Any, Final
 from django.db import models
 from django.http import StreamingHttpResponse
 
-from ...administration.access.actors import display_message
-from ...administration.operations.selection import batched
-from ...definitions.arguments.masking import REDACTED
-from ...definitions.arguments.payloads import allowing_nul
-from ...definitions.arguments.typed_text import format_input_text
+from ...arguments.payloads import allowing_nul
+from ...arguments.typed_text import format_input_text
+from ...definitions.privacy.masking import REDACTED
 from ...exceptions import InvalidPayload
 from ...models import ActiveJob
+from ...operations.access.actors import display_message
+from ...operations.actions.selection import batched
 from ..common.csv_export import download
 from .columns import mask_payload
 from .facts import AFTER_FAILURE, last_attempts

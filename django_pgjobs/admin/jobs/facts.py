@@ -14,11 +14,11 @@ from django.utils import timezone
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
 from ...models.steps import JobStep
-from ...observability.jobs.obstacles import attempts_of
-from ...observability.jobs.steps import find_step_retries, find_waits
+from ...monitoring.jobs.obstacles import attempts_of
+from ...monitoring.jobs.steps import find_step_retries, find_waits
 from ...states import FAILURES, JobStatus
 from ...store.monitoring.jobs import UsualTime, list_caps, read_usual_times
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..overview.hosts import workers_with_liveness
 
 #: The states that a job's last attempt explains.

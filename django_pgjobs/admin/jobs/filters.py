@@ -13,14 +13,14 @@ from django.core.validators import ProhibitNullCharactersValidator
 from django.db import models
 from django.utils import timezone
 
-from ...administration.access.actors import User
-from ...administration.access.tenants import tenant_scope
-from ...administration.job_names import with_former_names
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
+from ...operations.access.actors import User
+from ...operations.access.tenants import tenant_scope
+from ...operations.job_names import with_former_names
 from ...states import JobStatus
-from ...translation import gettext_lazy as _
+from ...utils.translation import gettext_lazy as _
 from ..common.fields import TenantField
 from .lists import LISTS_BY_STATE, State, WorkflowState
 from .search import Search, SearchError, parse, read_status

@@ -8,9 +8,9 @@ from typing import Final
 
 from django.utils import timezone
 
-from ...definitions.attempts.inspections import Inspection, read_inspection
+from ...handler.inspections import Inspection, read_inspection
 from ...models import ActiveJob
-from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
+from ...monitoring.jobs.tracebacks import Frame, count_frames, own_frames
 
 #: How long a worker keeps the stack and log up to date after the button was pressed.
 INSPECT_FOR: Final = timedelta(minutes=5)

@@ -8,19 +8,19 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ...celery.messages import find_task_id
-from ...definitions.attempts.errors import was_refused
-from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.registry import registry
+from ...handler.errors import was_refused
+from ...handler.progress import JobProgress, decode_progress
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import id_of_completing_job
 from ...models.steps import JobStep
-from ...observability.database.findings import format_number
-from ...observability.durations import duration
-from ...observability.jobs.steps import describe_deadline, describe_wait
+from ...monitoring.database.findings import format_number
+from ...monitoring.durations import duration
+from ...monitoring.jobs.steps import describe_deadline, describe_wait
 from ...states import EndReason, JobStatus
 from ...store.monitoring.jobs import UsualTime
-from ...translation import gettext as _
-from ...translation import ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import ngettext
 from ..common.columns import format_local_time
 from ..common.markup import short_class_name
 from .columns import format_run_time, progress_text, running_for

@@ -22,11 +22,11 @@ from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.urls import NoReverseMatch
 from django.utils.text import Truncator
 
-from ...administration.access.tenants import tenant_scope
-from ...observability.tenant_keys import tenant_labels_for_jobs
+from ...monitoring.tenant_keys import tenant_labels_for_jobs
+from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy, ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url
 from ..common.tenancy import shows_tenants

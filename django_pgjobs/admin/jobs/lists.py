@@ -18,9 +18,9 @@ from django.db.models.expressions import RawSQL
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...models.steps import is_waiting
-from ...observability.jobs.steps import find_step_retries, find_waits, is_retrying_step
+from ...monitoring.jobs.steps import find_step_retries, find_waits, is_retrying_step
 from ...states import WAITING, JobStatus
-from ...translation import gettext_lazy as _
+from ...utils.translation import gettext_lazy as _
 from ..common.keysets import Keyset
 from .search import ID_LOOKUP
 

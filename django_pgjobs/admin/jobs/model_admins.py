@@ -14,7 +14,7 @@ from django.urls import URLPattern, path
 
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_job_in
-from ...translation import gettext
+from ...utils.translation import gettext
 from ..common.base import ExtraPagesAdmin, ReadOnlyAdmin, is_valid_pk, may_see_payloads
 from ..common.home_link import add_overview_link
 from ..common.shards import View
@@ -130,7 +130,7 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
 
     @property
     def direct_actions(self) -> dict[str, DirectAction]:
-        return {"cancel_jobs": DirectAction(views.operations.CANCEL_JOB, views.operations.cancel)}
+        return {"cancel_jobs": DirectAction(views.actions.CANCEL_JOB, views.actions.cancel)}
 
     def get_urls(self) -> list[URLPattern]:
         """Add the URL of the problem count."""
@@ -150,6 +150,4 @@ class CompletedJobAdmin(DirectActionAdmin, JobAdmin):
 
     @property
     def direct_actions(self) -> dict[str, DirectAction]:
-        return {
-            "redrive_jobs": DirectAction(views.operations.REDRIVE_JOB, views.operations.redrive)
-        }
+        return {"redrive_jobs": DirectAction(views.actions.REDRIVE_JOB, views.actions.redrive)}

@@ -20,7 +20,7 @@ from ...schema.job_meta import SCHEDULE
 from ...states import JobStatus
 from ...store.gates.chains import ChainLink, list_chain
 from ...store.monitoring.server import read_only
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import admin_url
 from ..common.pagers import Paged, Pager

@@ -25,11 +25,11 @@ from urllib.parse import parse_qs, urlsplit
 from django.db import models
 from django.db.models import Q
 
-from ...administration.job_names import with_former_names
-from ...administration.typed_tenants import read_tenant
-from ...parsing import ParseError, parse_datetime, parse_id
+from ...operations.job_names import with_former_names
+from ...operations.typed_tenants import read_tenant
 from ...states import JobStatus
-from ...translation import gettext as _
+from ...utils.parsing import ParseError, parse_datetime, parse_id
+from ...utils.translation import gettext as _
 from ..common.base import BIGINT, is_storable
 from . import search_patterns as patterns
 from .search_terms import Argument, Error, ScheduleName, Tag, Term, Text, Time

@@ -10,13 +10,13 @@ from django.http import HttpRequest
 from django.utils.http import urlencode
 from django.utils.text import Truncator
 
-from ...administration.access.tenants import tenant_scope
-from ...administration.tenant_names import find_tenant_id
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
-from ...parsing.suggestions import nearest
-from ...translation import gettext as _
+from ...operations.access.tenants import tenant_scope
+from ...operations.tenant_names import find_tenant_id
+from ...utils.parsing.suggestions import nearest
+from ...utils.translation import gettext as _
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url
 from .filters import PERIODS, JobFilterForm, JobListFilter, known_queues

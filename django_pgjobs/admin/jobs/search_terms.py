@@ -19,7 +19,7 @@ from django.utils import timezone
 from ...models import CompletedJob, JobAttempt
 from ...schema.job_meta import SCHEDULE, TASK_ID
 from ...store.history import CLOCK_SKEW
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.columns import format_local_time
 from .search_arguments import has_argument
 

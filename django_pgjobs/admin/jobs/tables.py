@@ -15,11 +15,11 @@ from django.contrib.admin import AdminSite
 from django.db import models
 from django.http import HttpRequest
 
-from ...administration.access.tenants import filter_by_tenants, tenant_scope
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_job_in
-from ...observability.tenant_keys import annotate_tenant_keys
+from ...monitoring.tenant_keys import annotate_tenant_keys
+from ...operations.access.tenants import filter_by_tenants, tenant_scope
 from ...store.monitoring.server import read_only
 from ..common.base import is_storable
 

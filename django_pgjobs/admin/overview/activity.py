@@ -11,7 +11,7 @@ from typing import Any, Final
 from django.http import HttpRequest
 
 from ...conf import get_connection
-from ...observability.status.health import (
+from ...monitoring.status.health import (
     HealthData,
 )
 from ...store.monitoring.statistics import read_periods

@@ -18,30 +18,30 @@ from typing import Any, Final, NamedTuple
 from django.http import HttpRequest
 from django.utils import timezone
 
-from ...administration.access.actors import has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.operations import (
+from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
+from ...monitoring.status.causes import MORE
+from ...monitoring.status.health import DEAD_WITHIN
+from ...monitoring.status.problems import Problem, Subject
+from ...monitoring.status.remedies import Action, Remedy
+from ...operations.access.actors import has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.actions import (
     CANCEL_JOB,
     MANAGE_BREAKER,
     PAUSE_QUEUE,
     REDRIVE_JOB,
 )
-from ...administration.operations.limits import CHANGE_LIMIT
-from ...administration.operations.moves import MOVE_JOB
-from ...administration.operations.purges import PURGE_JOB
-from ...administration.operations.rescheduling import RESCHEDULE_JOB
-from ...administration.operations.steps import MESSAGE_JOB
-from ...administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT
-from ...administration.operations.workers import MANAGE_WORKER
-from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
-from ...observability.status.causes import MORE
-from ...observability.status.health import DEAD_WITHIN
-from ...observability.status.problems import Problem, Subject
-from ...observability.status.remedies import Action, Remedy
+from ...operations.actions.limits import CHANGE_LIMIT
+from ...operations.actions.moves import MOVE_JOB
+from ...operations.actions.purges import PURGE_JOB
+from ...operations.actions.rescheduling import RESCHEDULE_JOB
+from ...operations.actions.steps import MESSAGE_JOB
+from ...operations.actions.tenant_caps import ADD_TENANT, CHANGE_TENANT
+from ...operations.actions.workers import MANAGE_WORKER
 from ...schema.gate_names import BREAKER, split_gate
 from ...states import EVENT_JOBS, EXPIRED_FINGERPRINT, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.links import admin_url, is_on_site, optional_url
 from ..common.shards import with_shard
 from ..job_names.actions import PAUSE_JOB

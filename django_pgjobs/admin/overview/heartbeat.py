@@ -11,9 +11,9 @@ import json
 
 from django.db.models.functions import Now
 
-from ...alerts.ledger import Ledger
 from ...conf import get_settings, get_shards
 from ...models.internal import AlertState
+from ...monitoring.alerts.ledger import Ledger
 from ...producer.options import to_aware_utc
 from ..common.timeouts import with_timeout
 

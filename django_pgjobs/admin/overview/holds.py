@@ -16,23 +16,23 @@ from typing import Any, Final
 import psycopg
 from django.http import HttpRequest
 
-from ...administration.access.actors import display_actor_name, has_permission
-from ...administration.operations.limits import CHANGE_LIMIT
-from ...administration.operations.tenant_caps import CHANGE_TENANT
-from ...administration.tenant_names import format_tenant
 from ...conf import PgJobsSettings
 from ...definitions.gates.keys import shared_key, split_key
-from ...observability.durations import duration
-from ...observability.status.health import HealthData, read_health_data
-from ...observability.status.lateness import MAX_GATES_PER_KIND, is_late
-from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, format_job_count
+from ...monitoring.durations import duration
+from ...monitoring.status.health import HealthData, read_health_data
+from ...monitoring.status.lateness import MAX_GATES_PER_KIND, is_late
+from ...monitoring.status.problems import COUNT_AT_MOST, Kind, Problem, format_job_count
+from ...operations.access.actors import display_actor_name, has_permission
+from ...operations.actions.limits import CHANGE_LIMIT
+from ...operations.actions.tenant_caps import CHANGE_TENANT
+from ...operations.tenant_names import format_tenant
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.server import ServerMode
 from ...store.monitoring.stuck import BlockedJobs
 from ...store.pauses import JobPauseState
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.links import optional_url
 from ..gates.limit_pages import label_key
 from ..tenant_caps import describe_cap

@@ -9,12 +9,12 @@ from typing import Final
 from django.db.models.expressions import RawSQL
 from django.http import HttpRequest
 
-from ...administration.access.actors import Actor
-from ...administration.access.tenants import filter_by_tenants, tenant_scope
-from ...administration.tenant_names import read_tenant_names
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...observability.tenant_keys import visible_tenant_keys
+from ...monitoring.tenant_keys import visible_tenant_keys
+from ...operations.access.actors import Actor
+from ...operations.access.tenants import filter_by_tenants, tenant_scope
+from ...operations.tenant_names import read_tenant_names
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.monitoring.lists import list_runs

@@ -22,28 +22,28 @@ from typing import Any, Final, NamedTuple
 from django.http import HttpRequest
 from django.utils.translation import get_language
 
-from ...administration.access.actors import has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
-from ...observability.database.findings import format_number
-from ...observability.status.causes import rank
-from ...observability.status.disruptions import find_write_problem
-from ...observability.status.health import (
+from ...monitoring.database.findings import format_number
+from ...monitoring.status.causes import rank
+from ...monitoring.status.disruptions import find_write_problem
+from ...monitoring.status.health import (
     HealthData,
     read_problems_of_tenants,
 )
-from ...observability.status.named_tenants import find_hashed_tenants
-from ...observability.status.problems import Kind, Problem, format_job_count
-from ...observability.status.remedies import remedy
-from ...observability.status.site_problems import problems_of_locks
+from ...monitoring.status.named_tenants import find_hashed_tenants
+from ...monitoring.status.problems import Kind, Problem, format_job_count
+from ...monitoring.status.remedies import remedy
+from ...monitoring.status.site_problems import problems_of_locks
+from ...operations.access.actors import has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.actions import PAUSE_QUEUE
 from ...states import JobStatus
 from ...store.environment import find_original
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ...store.monitoring.server import ServerMode
 from ...store.pauses import read_job_pauses
-from ...translation import gettext as _
-from ...translation import ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import ngettext
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection
 from ...models import ActiveJob, BulkAct, QueueConfig
+from ...operations.access.actors import has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.actions import PAUSE_QUEUE
 from ...store.pauses import JobPauseState, read_job_pauses
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.links import admin_url
 
 

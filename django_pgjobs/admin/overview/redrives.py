@@ -11,13 +11,13 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
-from ...administration.access.tenants import tenant_scope
-from ...administration.bulk.requests import requested_filter
-from ...administration.filters import UnsuccessfulFilter
 from ...conf import get_connection, get_settings
 from ...models import BulkAct
-from ...observability.status.problems import Problem
+from ...monitoring.status.problems import Problem
+from ...operations.access.actors import has_permission
+from ...operations.access.tenants import tenant_scope
+from ...operations.bulk.requests import requested_filter
+from ...operations.filters import UnsuccessfulFilter
 from ...producer.options import to_aware_utc
 from ...states import JobStatus
 from ...store.monitoring.server import read_now

@@ -9,9 +9,9 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
 from ...conf import get_connection
-from ...observability.status.problems import COUNT_AT_MOST
+from ...monitoring.status.problems import COUNT_AT_MOST
+from ...operations.access.actors import has_permission
 from ...states import FINAL, JobStatus
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.totals import count_by_state

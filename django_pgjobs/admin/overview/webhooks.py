@@ -7,10 +7,10 @@ from functools import partial
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import has_permission
 from ...conf import get_connection, get_settings
-from ...observability.status.health import DEAD_WITHIN
-from ...observability.status.problems import COUNT_AT_MOST, format_job_count
+from ...monitoring.status.health import DEAD_WITHIN
+from ...monitoring.status.problems import COUNT_AT_MOST, format_job_count
+from ...operations.access.actors import has_permission
 from ...states import EVENT_JOBS
 from ...store.monitoring.errors import count_dead_webhooks
 from ..common.links import admin_url

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any, Final
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.access.actors import display_actor_name, has_permission
-from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
-from ...observability.status.health import read_queue_states
-from ...observability.tenant_keys import read_tenant_labels
+from ...monitoring.status.health import read_queue_states
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.actors import display_actor_name, has_permission
+from ...operations.actions import PAUSE_QUEUE
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ...store.monitoring.statistics import QueueHistory
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import may_see_payloads
 from ..common.charts import Chart, chart_of_counts
 from ..common.links import admin_url

@@ -14,10 +14,10 @@ from django.utils.functional import lazy
 from ...conf import get_shards
 from ...exceptions import ShardUnavailable
 from ...models import QueueConfig
-from ...observability.durations import duration
+from ...monitoring.durations import duration
 from ...shards import ask_each, on_shard
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ConfigAdmin
 from ..common.edits import ChangeFormMixin, lock_row
 from ..common.fields import ShortDurationField
@@ -80,10 +80,10 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
 
     @property
     def direct_actions(self) -> dict[str, DirectAction]:
-        operations = views.operations
+        actions = views.actions
         return {
-            "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
-            "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
+            "pause_queues": DirectAction(actions.PAUSE_QUEUE, for_each(actions.pause)),
+            "resume_queues": DirectAction(actions.PAUSE_QUEUE, for_each(actions.resume)),
         }
 
     def read(self, request: HttpRequest) -> dict[str, Any]:

@@ -10,19 +10,19 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ...administration import operations
-from ...administration.access.actors import User
-from ...administration.operations.pause_ends import change_pause
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...exceptions import OperationError
 from ...models import QueueConfig
-from ...observability.status.problems import COUNT_AT_MOST, format_job_count
+from ...monitoring.status.problems import COUNT_AT_MOST, format_job_count
+from ...operations import actions
+from ...operations.access.actors import User
+from ...operations.actions.pause_ends import change_pause
 from ...shards import on_shard
 from ...store.monitoring.queues import QueueState, read_queues
 from ...store.monitoring.statistics import read_history
-from ...translation import gettext as _
-from ...translation import gettext_lazy, ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ConfigAdmin, ExtraPagesAdmin, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import PauseEndField
@@ -123,7 +123,7 @@ class _Pause(QueueConfirmation):
         return response
 
     def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
-        if operations.pause(user, data["queue"], reason=data["reason"], until=data["until"]):
+        if actions.pause(user, data["queue"], reason=data["reason"], until=data["until"]):
             return True, _("Queue %(queue)s is paused.")
         return False, _("Queue %(queue)s is already paused.")
 
@@ -137,7 +137,7 @@ class _Resume(QueueConfirmation):
         }
 
     def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
-        if operations.resume(user, data["queue"], reason=data["reason"]):
+        if actions.resume(user, data["queue"], reason=data["reason"]):
             return True, _("Queue %(queue)s was resumed.")
         return False, _("Queue %(queue)s is not paused.")
 
@@ -176,15 +176,15 @@ class _ChangePause(Confirmation[QueueConfig]):
         return HttpResponseRedirect(admin_url(request, "queueconfig", "change", queue.pk))
 
 
-CHANGE_PAUSE: Final = _ChangePause(permission=operations.PAUSE_QUEUE)
+CHANGE_PAUSE: Final = _ChangePause(permission=actions.PAUSE_QUEUE)
 PAUSE: Final = _Pause(
-    permission=operations.PAUSE_QUEUE,
+    permission=actions.PAUSE_QUEUE,
     label=gettext_lazy("Pause a queue"),
     form=PauseForm,
     template="pgjobs/pause.html",
 )
 RESUME: Final = _Resume(
-    permission=operations.PAUSE_QUEUE,
+    permission=actions.PAUSE_QUEUE,
     form=ResumeForm,
     template="pgjobs/resume.html",
 )

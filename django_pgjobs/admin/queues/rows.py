@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from django.http import HttpRequest
 
-from ...administration import operations
-from ...administration.access.actors import has_permission
 from ...conf import get_connection, get_settings
 from ...models import QueueConfig
-from ...observability.status.problems import COUNT_AT_MOST
+from ...monitoring.status.problems import COUNT_AT_MOST
+from ...operations import actions
+from ...operations.access.actors import has_permission
 from ...store.monitoring.queues import (
     DEFAULT_TARGET_WAIT,
     QueueState,
@@ -158,5 +158,5 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "queues": [(queue, used.get(queue.pk)) for queue in queues],
         "has_counts": bool(used),
         "target": DEFAULT_TARGET_WAIT,
-        "may_pause": has_permission(request.user, operations.PAUSE_QUEUE),
+        "may_pause": has_permission(request.user, actions.PAUSE_QUEUE),
     }

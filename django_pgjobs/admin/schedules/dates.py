@@ -9,11 +9,11 @@ from django import forms
 from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import ValidationError
 
-from ...definitions.schedules.dates import in_utc, read_date
-from ...definitions.schedules.timetables import get_zone
+from ...cron.dates import in_utc, read_date
+from ...cron.timetables import get_zone
 from ...exceptions import InvalidSchedule
-from ...parsing import ParseError, parse_date, parse_datetime
-from ...translation import gettext as _
+from ...utils.parsing import ParseError, parse_date, parse_datetime
+from ...utils.translation import gettext as _
 
 
 def date_field(label: Any, help_text: Any) -> forms.CharField:

@@ -7,13 +7,13 @@ from typing import Final
 
 from django.utils.dates import WEEKDAYS
 
-from ...definitions.schedules.expressions import read_expression, split_cron_fields
-from ...definitions.schedules.fields import HOUR, MINUTE
-from ...definitions.schedules.intervals import read_interval
-from ...definitions.schedules.mistakes import even_step
+from ...cron.expressions import read_expression, split_cron_fields
+from ...cron.fields import HOUR, MINUTE
+from ...cron.intervals import read_interval
+from ...cron.mistakes import even_step
 from ...exceptions import InvalidSchedule
-from ...translation import gettext as _
-from ...translation import ngettext
+from ...utils.translation import gettext as _
+from ...utils.translation import ngettext
 
 _DAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat", "sun")
 

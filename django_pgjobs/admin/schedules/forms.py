@@ -16,36 +16,28 @@ from django.conf import settings
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.forms.fields import InvalidJSONInput
 
-from ...administration.access.actors import Actor
-from ...administration.access.tenants import find_forbidden_tenant
-from ...administration.cron.schedule_columns import (
-    decrypted_payload,
-    encrypted_columns,
-    route_schedule,
-)
-from ...administration.cron.upcoming import local_dates
+from ...arguments.generated import check_scheduled
+from ...arguments.inputs import from_person, from_schedule
+from ...arguments.payloads import decode_payload, decode_stored, encode_payload
+from ...arguments.typed_text import read_arguments, read_json
 from ...conf import get_settings
-from ...definitions.arguments.encryption import (
+from ...cron.day_fields import refuse_ambiguous_days
+from ...cron.fields import CronError
+from ...cron.intervals import read_interval
+from ...cron.timetables import read_timing
+from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
+from ...definitions.privacy.encryption import (
     encrypt_arguments,
     encrypted_names,
     upcast_arguments,
 )
-from ...definitions.arguments.generated import check_scheduled
-from ...definitions.arguments.inputs import from_person, from_schedule
-from ...definitions.arguments.payloads import decode_payload, decode_stored, encode_payload
-from ...definitions.arguments.typed_text import read_arguments, read_json
-from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.registry import registry
-from ...definitions.schedules.day_fields import refuse_ambiguous_days
 from ...definitions.schedules.declaration import (
     LONGEST_JITTER,
     ScheduleOptions,
     one_at_a_time,
     stored_expression,
 )
-from ...definitions.schedules.fields import CronError
-from ...definitions.schedules.intervals import read_interval
-from ...definitions.schedules.timetables import read_timing
 from ...definitions.tenancy.arguments import tenant_after_edit, tenant_of_arguments
 from ...exceptions import (
     EncryptionKeyMissing,
@@ -55,13 +47,21 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
-from ...parsing import ParseError, parse_time_zone
-from ...parsing.tenants import with_entered_key
+from ...operations.access.actors import Actor
+from ...operations.access.tenants import find_forbidden_tenant
+from ...operations.schedules.schedule_columns import (
+    decrypted_payload,
+    encrypted_columns,
+    route_schedule,
+)
+from ...operations.schedules.upcoming import local_dates
 from ...policies import Overlap
 from ...producer.guards.secrets import warn_if_arguments_look_secret
 from ...producer.options import to_model_datetime
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.parsing import ParseError, parse_time_zone
+from ...utils.parsing.tenants import with_entered_key
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.fields import ShortDurationField, without_signature
 from .dates import date_field, read_typed_date
 

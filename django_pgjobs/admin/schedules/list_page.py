@@ -20,18 +20,18 @@ from django.http import HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.formats import date_format
 
-from ...administration.access.actors import User
-from ...administration.cron.schedule_warnings import list_schedule_warnings
-from ...administration.cron.upcoming import is_active, list_upcoming
-from ...administration.operations import schedules
-from ...administration.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ...conf import get_connection
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
-from ...observability.durations import local_time
+from ...monitoring.durations import local_time
+from ...operations.access.actors import User
+from ...operations.actions import schedules
+from ...operations.schedules.schedule_warnings import list_schedule_warnings
+from ...operations.schedules.upcoming import is_active, list_upcoming
+from ...operations.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
-from ...translation import gettext as _
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin
 from ..common.charts import SPARKLINE_HEIGHT
 from ..common.pagers import Paged, Pager, search_text

@@ -17,19 +17,19 @@ from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
-from ...administration.access.actors import User, has_permission
-from ...administration.cron.schedule_warnings import list_schedule_warnings
-from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...conf import get_connection
-from ...definitions.schedules.dates import warn_of_past_end
+from ...cron.dates import warn_of_past_end
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
-from ...observability.durations import duration, local_time
-from ...parsing.durations import find_capital_m
+from ...monitoring.durations import duration, local_time
+from ...operations.access.actors import User, has_permission
+from ...operations.schedules.schedule_warnings import list_schedule_warnings
+from ...operations.schedules.upcoming import is_active, list_upcoming, local_dates
 from ...policies import Overlap
 from ...states import FINAL, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy, ngettext
+from ...utils.parsing.durations import find_capital_m
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING
 from ..common.links import NO_PAGE

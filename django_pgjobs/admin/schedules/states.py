@@ -13,7 +13,7 @@ from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...policies import NEVER
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
-from ...translation import gettext_lazy as _
+from ...utils.translation import gettext_lazy as _
 
 #: A schedule is late once it has been due for this long.
 LATE_AFTER: Final = timedelta(minutes=1)

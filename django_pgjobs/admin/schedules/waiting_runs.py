@@ -8,10 +8,10 @@ from django.contrib import admin, messages
 from django.http import HttpRequest
 from django.utils.html import format_html
 
-from ...administration.cron.waiting_runs import list_waiting_runs
 from ...models import ActiveJob, CronSchedule
-from ...translation import gettext as _
-from ...translation import ngettext
+from ...operations.schedules.waiting_runs import list_waiting_runs
+from ...utils.translation import gettext as _
+from ...utils.translation import ngettext
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
 from ..jobs.search import prefixed

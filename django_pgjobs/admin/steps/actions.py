@@ -8,19 +8,19 @@ from typing import Any, Final
 from django import forms
 from django.http import HttpRequest, HttpResponse, QueryDict
 
-from ...administration.access.actors import User
-from ...administration.operations import REDRIVE_JOB
-from ...administration.operations.steps import MESSAGE_JOB, redrive_from_step, send_message
-from ...definitions.arguments.typed_text import read_argument
-from ...definitions.steps.values import name_problem
+from ...arguments.typed_text import read_argument
 from ...exceptions import OperationError
+from ...handler.steps.values import name_problem
 from ...models.jobs import BaseJob
-from ...observability.jobs.repairs import describe_retry_from, find_repeated_failure
-from ...observability.jobs.steps import steps_of
-from ...parsing import ParseError
+from ...monitoring.jobs.repairs import describe_retry_from, find_repeated_failure
+from ...monitoring.jobs.steps import steps_of
+from ...operations.access.actors import User
+from ...operations.actions import REDRIVE_JOB
+from ...operations.actions.steps import MESSAGE_JOB, redrive_from_step, send_message
 from ...states import FINAL, JobStatus
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...utils.parsing import ParseError
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..jobs.actions import JobAction, Result, redrive_result
 from .states import STATES, steps_with_state

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from django.db.models import Case, F, QuerySet, Value, When
 
-from ...administration.operations.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE
 from ...models.jobs import BaseJob
 from ...models.steps import is_unfinished, steps_with_status
+from ...operations.actions.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE
 from ...states import JobStatus
-from ...translation import gettext_lazy
+from ...utils.translation import gettext_lazy
 
 #: The label of each ``state``, and the state whose color it has.
 STATES: Final = {

@@ -12,17 +12,17 @@ from django.db.models.lookups import GreaterThan
 from django.http import HttpRequest
 from django.utils.text import Truncator
 
-from ...definitions.arguments.payloads import decode_stored
-from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.encryption import RESULT
-from ...definitions.steps.failures import MAX_DETAIL_BYTES
-from ...definitions.steps.values import StepCipher
+from ...arguments.payloads import decode_stored
+from ...arguments.typed_text import display
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...handler.encryption import RESULT
+from ...handler.steps.failures import MAX_DETAIL_BYTES
+from ...handler.steps.values import StepCipher
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep
-from ...observability.jobs.steps import awaited_message_names, unread_messages
-from ...translation import gettext as _
-from ...translation import gettext_lazy
+from ...monitoring.jobs.steps import awaited_message_names, unread_messages
+from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.markup import short_class_name, shorten

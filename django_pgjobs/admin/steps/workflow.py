@@ -14,8 +14,8 @@ from django.http import HttpRequest
 
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.steps import JobStep
-from ...observability.jobs import repairs
-from ...observability.jobs.steps import find_failed_step, find_step_retries, find_wait
+from ...monitoring.jobs import repairs
+from ...monitoring.jobs.steps import find_failed_step, find_step_retries, find_wait
 from ...states import JobStatus
 from ..common.pagers import Paged
 from ..jobs.headlines import Headline, step_retry_headline, wait_headline

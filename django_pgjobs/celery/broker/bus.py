@@ -32,7 +32,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
 
 from ...conf import PgJobsSettings, first_shard, get_shards
-from ...definitions.arguments.encryption import decrypt_arguments, encrypt_arguments
+from ...definitions.privacy.encryption import decrypt_arguments, encrypt_arguments
 from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.bounded import wait_for_notifications
 from ...store.connections.lending import borrow_instead_of

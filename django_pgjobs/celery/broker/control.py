@@ -20,7 +20,7 @@ from kombu.matcher import match
 from kombu.utils.functional import maybe_list
 
 from ...adapters.django_tests import is_test_run
-from ...definitions.arguments.encryption import stored_arguments
+from ...definitions.privacy.encryption import stored_arguments
 from ...exceptions import OperationError, PgJobsError
 from ...models import ActiveJob, JobWorker
 from ...models.celery import CeleryRevocation

@@ -17,12 +17,12 @@ from django.db import Error, ProgrammingError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
 
+from ...arguments.task_arguments import positional_names
 from ...conf import get_settings, get_shards
-from ...definitions.arguments.task_arguments import positional_names
-from ...definitions.attempts.context import running_job
-from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
+from ...handler.context import running_job
+from ...handler.persistence import is_in_transaction
 from ...producer.enqueueing import new_job
 from ...producer.fast_path import fast_enqueue
 from ...producer.guards.row_security import find_tenant_setting

@@ -10,11 +10,11 @@ from uuid import uuid4
 
 from asgiref.sync import async_to_sync
 
-from ...definitions.attempts.context import JobContext
 from ...exceptions import InvalidHandler, InvalidOption
-from ...parsing import Duration, ParseError, parse_duration
+from ...handler.context import JobContext
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import Job
+from ...utils.parsing import Duration, ParseError, parse_duration
 
 P = ParamSpec("P")
 R = TypeVar("R")

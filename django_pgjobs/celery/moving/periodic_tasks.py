@@ -19,24 +19,24 @@ from django.db import transaction
 from django.db.models.functions import Now
 from django.utils.module_loading import import_string
 
-from ...administration.cron.duplicates import ScheduledWork, list_declared
-from ...administration.cron.schedule_columns import find_schedule
-from ...administration.operations.schedules import pause_schedule, put_schedule
+from ...arguments.inputs import from_schedule
+from ...arguments.payloads import decode_payload, encode_payload
 from ...conf import get_settings, get_shards
-from ...definitions.arguments.inputs import from_schedule
-from ...definitions.arguments.payloads import decode_payload, encode_payload
+from ...cron.fields import CronError
+from ...cron.intervals import Interval
+from ...cron.timetables import read_timetable
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import Schedule
-from ...definitions.schedules.fields import CronError
-from ...definitions.schedules.intervals import Interval
-from ...definitions.schedules.timetables import read_timetable
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, InvalidSchedule, OperationError
 from ...models import CronSchedule
-from ...parsing import short_repr
+from ...operations.actions.schedules import pause_schedule, put_schedule
+from ...operations.schedules.duplicates import ScheduledWork, list_declared
+from ...operations.schedules.schedule_columns import find_schedule
 from ...producer.jobs import JobRequest
 from ...producer.options import EnqueueOptions
+from ...utils.parsing import short_repr
 from .calls import naive_as_utc
 
 #: Celery beat adds this task itself, to delete old results.

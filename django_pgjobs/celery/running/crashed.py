@@ -10,8 +10,8 @@ import logging
 from functools import partial
 from typing import Any, Final
 
-from ...definitions.attempts.context import encrypts_values, set_running_job
 from ...exceptions import ProcessDied
+from ...handler.context import encrypts_values, set_running_job
 from ...sentry import protect_process
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt

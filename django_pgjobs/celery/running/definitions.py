@@ -18,17 +18,17 @@ from typing import Any, Final, cast
 
 from celery.utils.time import rate
 
-from ...administration.privacy.erased_tasks import SETTLE
-from ...administration.privacy.unreached import RESULT_BACKEND
-from ...definitions.arguments.task_arguments import PARAMETERS, TASK_FUNCTION, positional_names
-from ...definitions.attempts.context import JobContext
-from ...definitions.attempts.lifecycle import TIME_LIMIT
+from ...arguments.task_arguments import PARAMETERS, TASK_FUNCTION, positional_names
 from ...definitions.definition import queue_problems
 from ...definitions.gates.limits import Limit
 from ...definitions.integrations import with_worker_stages
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
+from ...handler.context import JobContext
+from ...handler.lifecycle import TIME_LIMIT
+from ...operations.privacy.erased_tasks import SETTLE
+from ...operations.privacy.unreached import RESULT_BACKEND
 from ...store.gates.admission import DeclaredLimit
 from .. import internals
 from ..broker.sending import MAX_ATTEMPTS, TaskDefinition

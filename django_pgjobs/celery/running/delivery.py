@@ -29,8 +29,8 @@ from kombu.serialization import prepare_accept_content
 from kombu.utils import json
 from kombu.utils.imports import symbol_by_name
 
-from ...definitions.attempts.context import JobContext, claimed_meta, encrypts_values, running_job
-from ...observers import observing
+from ...handler.context import JobContext, claimed_meta, encrypts_values, running_job
+from ...utils.observers import observing
 from .. import internals
 from ..messages import find_task_id, read_call
 from ..runs import TaskRun, current_run, end_body, raise_final_error, revocation_outcome

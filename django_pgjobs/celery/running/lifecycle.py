@@ -16,10 +16,10 @@ from typing import Any, Final
 from celery import signals
 from celery.exceptions import SoftTimeLimitExceeded
 
-from ...definitions.attempts.context import running_job
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import ProcessDied
+from ...handler.context import running_job
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt
 from ...worker.extensions import LimitTime, installed

@@ -13,7 +13,7 @@ from typing import Any, Final
 from celery import signals
 from celery.app.log import TaskFormatter
 
-from ...terminal import stop_logging_to_stderr
+from ...utils.terminal import stop_logging_to_stderr
 from ...worker.process_changes import once, tracking_logger_changes
 from ...worker.run.log_capture import LogCapture
 from .. import internals

@@ -20,13 +20,13 @@ from celery.exceptions import TaskRevokedError, WorkerLostError
 from django.db import connections
 from kombu.utils import json
 
-from ...administration.privacy.erased_tasks import task_outline
-from ...definitions.arguments.encryption import stored_arguments
-from ...definitions.attempts.context import JobContext, running_job
-from ...definitions.attempts.errors import class_path
+from ...definitions.privacy.encryption import stored_arguments
 from ...exceptions import EncryptionKeyMissing, JobTimeout, StorageUnavailable
+from ...handler.context import JobContext, running_job
+from ...handler.errors import class_path
 from ...models import CompletedJob
 from ...models.jobs import find_job
+from ...operations.privacy.erased_tasks import task_outline
 from ...schema.job_meta import OUTLINE
 from ...shards import on_shard
 from ...states import SETTLE_QUEUE, JobStatus

@@ -18,10 +18,10 @@ from celery import bootsteps, signals
 from django.db.backends.signals import connection_created
 
 from ...adapters.django_tests import is_test_run
-from ...alerts.watcher import alert_threads, create_watchers
 from ...conf import PgJobsSettings, get_settings
 from ...management.preflight import wait_for_schemas
 from ...management.worker_process import maintenance_threads
+from ...monitoring.alerts.watcher import alert_threads, create_watchers
 from ...sentry import protect_process
 from ...worker.forks import isolate_forks
 from ...worker.monkey_patches import adapt_to_patches

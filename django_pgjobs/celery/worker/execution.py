@@ -22,9 +22,9 @@ from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery import current_app
 from celery.exceptions import Reject
 
-from ...definitions.attempts.context import set_running_job
-from ...definitions.attempts.stderr import with_stderr
 from ...definitions.pools import PROCESSES
+from ...handler.context import set_running_job
+from ...handler.stderr import with_stderr
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob

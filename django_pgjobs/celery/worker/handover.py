@@ -29,10 +29,10 @@ from typing import Any
 
 from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 
-from ...definitions.attempts.context import is_final_error, mark_final_error
-from ...definitions.attempts.shutdowns import SIGNAL_SPREAD
 from ...definitions.definition import JobDefinition
 from ...exceptions import JobTimeout, ProcessDied
+from ...handler.context import is_final_error, mark_final_error
+from ...handler.shutdowns import SIGNAL_SPREAD
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt
 from ...worker.run.outcomes.failures import classify, process_died, requeued

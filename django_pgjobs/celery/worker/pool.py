@@ -31,7 +31,7 @@ from celery import signals
 from celery.concurrency import prefork
 from celery.utils.functional import noop
 
-from ...definitions.arguments.encryption import ENCRYPTED_MARK
+from ...definitions.privacy.encryption import ENCRYPTED_MARK
 from ...exceptions import UndecodablePayload
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState

@@ -16,12 +16,12 @@ from typing import Any
 import psycopg
 from celery.concurrency import prefork
 
-from ...administration.privacy.erased_tasks import SETTLE
 from ...conf import get_settings
 from ...definitions.definition import JobDefinition
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName
+from ...operations.privacy.erased_tasks import SETTLE
 from ...worker.attempts import Attempt
 from ...worker.database_worker import SharedParts
 from ...worker.options import WorkerOptions

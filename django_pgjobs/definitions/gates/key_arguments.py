@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Protocol
 
-from ..arguments.encryption import decrypt_for_keys, read_arguments
-from ..arguments.payloads import encode_value
+from ...arguments.payloads import encode_value
 from ..definition import JobDefinition
+from ..privacy.encryption import decrypt_for_keys, read_arguments
 
 
 class StoredJob(Protocol):

@@ -17,9 +17,8 @@ from hashlib import sha256
 from typing import Any, Final
 from uuid import UUID
 
-from ...exceptions import InvalidPayload, UndecodablePayload
-from ..arguments.attributes import to_data
-from ..arguments.codec import (
+from ...arguments.attributes import to_data
+from ...arguments.codec import (
     FINGERPRINT,
     FROZENSET,
     INT_KEYS,
@@ -31,7 +30,8 @@ from ..arguments.codec import (
     Typed,
     split_tag,
 )
-from ..arguments.payloads import decode_stored, encode_value
+from ...arguments.payloads import decode_stored, encode_value
+from ...exceptions import InvalidPayload, UndecodablePayload
 
 #: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
 LONGEST: Final = 200

@@ -10,9 +10,9 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
-from ...parsing import make_plain, short_repr
 from ...schema.gate_names import LIMIT
 from ...store.gates.admission import DeclaredLimit
+from ...utils.parsing import make_plain, short_repr
 from .keys import decoded, normalize_names, shared_key
 
 _MAX_INTEGER: Final = 2**31 - 1

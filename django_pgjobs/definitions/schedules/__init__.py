@@ -1,4 +1,4 @@
-"""Cron schedules: their declaration and their scheduled times."""
+"""Schedules as a job declares them, and the job for a scheduled time."""
 
 from __future__ import annotations
 

@@ -10,19 +10,19 @@ from typing import Any, Final, cast
 
 from django.conf import settings as django_settings
 
+from ...arguments.generated import check_scheduled
+from ...arguments.inputs import from_schedule
+from ...arguments.payloads import describe_invalid_arguments, encode_payload
+from ...cron.dates import in_utc, read_date
+from ...cron.fields import CronError
+from ...cron.intervals import Interval
+from ...cron.timetables import get_zone, read_timing
 from ...exceptions import InvalidPayload, InvalidSchedule
-from ...parsing import convert_durations, make_plain
-from ...parsing.tenants import tenant_id_with_key, tenant_problems
 from ...policies import CatchUp, Overlap
-from ..arguments.generated import check_scheduled
-from ..arguments.inputs import from_schedule
-from ..arguments.payloads import describe_invalid_arguments, encode_payload
+from ...utils.parsing import convert_durations, make_plain
+from ...utils.parsing.tenants import tenant_id_with_key, tenant_problems
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from ..tenancy.arguments import tenant_of_arguments
-from .dates import in_utc, read_date
-from .fields import CronError
-from .intervals import Interval
-from .timetables import get_zone, read_timing
 
 MAX_NAME_BYTES: Final = 255
 MAX_CATCH_UP_LIMIT: Final = 1_000

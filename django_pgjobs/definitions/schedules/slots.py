@@ -18,7 +18,11 @@ from zoneinfo import ZoneInfo
 from django.db import connections
 
 from ...adapters.pickles import pickled_with
+from ...arguments.dict_order import describe_key_order
+from ...arguments.guards import GUARD_NAME
+from ...arguments.payloads import encode
 from ...conf import get_settings
+from ...cron.timetables import get_zone
 from ...schema.job_columns import DECLARED, carried_fields
 from ...schema.job_meta import (
     KEY_ORDER,
@@ -31,13 +35,9 @@ from ...schema.job_meta import (
 )
 from ...store.connections.blocking import read_outside_event_loop
 from ...store.schedules import Firing, find_timezone
-from ..arguments.dict_order import describe_key_order
-from ..arguments.encryption import decrypt_for_keys, encrypted_names
-from ..arguments.guards import GUARD_NAME
-from ..arguments.payloads import encode
 from ..definition import JobDefinition
+from ..privacy.encryption import decrypt_for_keys, encrypted_names
 from .declaration import Schedule
-from .timetables import get_zone
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 

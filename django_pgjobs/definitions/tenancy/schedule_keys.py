@@ -14,8 +14,8 @@ from typing import Any
 
 from django.db import connections
 
-from ...parsing.tenants import stored_key
 from ...store.schedules import may_set_tenant_key, set_tenant_key
+from ...utils.parsing.tenants import stored_key
 from ..registry import registry
 from .keys import key_to_store
 

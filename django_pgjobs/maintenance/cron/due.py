@@ -20,7 +20,7 @@ from datetime import datetime, timedelta
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from ...definitions.schedules.dates import ScheduleTimes, read_schedule_times
+from ...cron.dates import ScheduleTimes, read_schedule_times
 from ...policies import NEVER, ON_TIME, CatchUp, Overlap
 from ...store.schedules import DueSchedule
 

@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 
 from ... import signals
-from ...definitions.schedules.dates import read_schedule_times
+from ...cron.dates import read_schedule_times
 from ...exceptions import InvalidSchedule
 from ...policies import NEVER, ON_TIME
 from ...store.schedules import (

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...administration.operations.breakers import close_breaker, open_breaker, probe_breaker
 from ...definitions.gates.keys import split_key
 from ...models import Breaker
+from ...operations.actions.breakers import close_breaker, open_breaker, probe_breaker
 from ...schema.gate_names import gate_label
 from ...shards import ask_each
 from ..arguments import add_reason_option, tenant

@@ -7,10 +7,10 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.operations import Cancellation, force_stop
-from ...administration.operations.cancellations import cancel_with_children
 from ...exceptions import OperationError
 from ...models import ActiveJob
+from ...operations.actions import Cancellation, force_stop
+from ...operations.actions.cancellations import cancel_with_children
 from ...states import FINAL, JobStatus
 from ...store.execute import JobId
 from ..arguments import add_period_options

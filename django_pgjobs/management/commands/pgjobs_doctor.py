@@ -13,11 +13,10 @@ from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import count_days_ahead
-from ...observability.database.doctor import INCOMPLETE, as_dict, examine, examine_server
-from ...observability.database.findings import Check, Finding
-from ...observability.database.schema import first_line, require_usable_schema
-from ...observability.status.disruptions import check_writes
-from ...parsing.suggestions import suggest
+from ...monitoring.database.doctor import INCOMPLETE, as_dict, examine, examine_server
+from ...monitoring.database.findings import Check, Finding
+from ...monitoring.database.schema import first_line, require_usable_schema
+from ...monitoring.status.disruptions import check_writes
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.maintenance.database_state import (
     DatabaseState,
@@ -26,6 +25,7 @@ from ...store.maintenance.database_state import (
     inspect_tables,
 )
 from ...store.monitoring.server import has_citus
+from ...utils.parsing.suggestions import suggest
 from ..options import Many
 from ..shard_command import ShardCommand
 

@@ -9,14 +9,14 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from django.db import models
 
-from ...administration.operations.workers import drain_worker, resume_worker
 from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
-from ...observability.database.schema import require_schema
-from ...parsing.suggestions import suggest
+from ...monitoring.database.schema import require_schema
+from ...operations.actions.workers import drain_worker, resume_worker
 from ...store.monitoring.lists import WorkerRow, list_workers
-from ...terminal import note_progress
+from ...utils.parsing.suggestions import suggest
+from ...utils.terminal import note_progress
 from ..arguments import add_reason_option
 from ..interaction import shell_user, showing_progress
 from ..options import Many

@@ -8,10 +8,10 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.privacy.reencryption import EncryptionSurvey, reencrypt, survey_encryption
 from ...conf import get_settings
-from ...definitions.arguments.encryption import new_key
-from ...observability.database.schema import require_schema
+from ...definitions.privacy.encryption import new_key
+from ...monitoring.database.schema import require_schema
+from ...operations.privacy.reencryption import EncryptionSurvey, reencrypt, survey_encryption
 from ..interaction import showing_progress
 from ..shard_command import ShardCommand
 

@@ -15,17 +15,17 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...administration.enqueue_notes import describe_input, warn_of_options
-from ...administration.job_names import load_job
-from ...administration.operations.enqueueing import enqueue_job
-from ...definitions.arguments.payloads import decode_stored
-from ...definitions.arguments.task_arguments import is_wrapped
-from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
+from ...arguments.payloads import decode_stored
+from ...arguments.task_arguments import is_wrapped
+from ...arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...exceptions import InvalidPayload, UndecodablePayload
-from ...parsing import ParseError, short_repr
-from ...parsing.tenants import HashedTenant, tenant_id_with_key, with_entered_key
+from ...operations.actions.enqueueing import enqueue_job
+from ...operations.enqueue_notes import describe_input, warn_of_options
+from ...operations.job_names import load_job
+from ...utils.parsing import ParseError, short_repr
+from ...utils.parsing.tenants import HashedTenant, tenant_id_with_key, with_entered_key
 from ..arguments import add_reason_option, future, integer, tenant
 from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job

@@ -7,9 +7,9 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.environment import change_mark, rename_environment
 from ...conf import get_connection, get_settings
-from ...observability.database.schema import require_schema
+from ...monitoring.database.schema import require_schema
+from ...operations.environment import change_mark, rename_environment
 from ...store.environment import find_original, read_environment
 from ..interaction import shell_user
 from ..shard_command import ShardCommand

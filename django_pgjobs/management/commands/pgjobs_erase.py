@@ -22,15 +22,15 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ...administration.operations.erasure import Erasure, Person, erase, preview
-from ...administration.operations.tenant_erasure import erase_tenant, preview_tenant
-from ...administration.privacy.blanks import find_blanks, is_blank_tag
-from ...administration.privacy.task_search import task_parameter_names
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
-from ...observability.database.schema import require_schema
-from ...parsing import parse_integer, parse_list
-from ...parsing.suggestions import nearest
+from ...monitoring.database.schema import require_schema
+from ...operations.actions.erasure import Erasure, Person, erase, preview
+from ...operations.actions.tenant_erasure import erase_tenant, preview_tenant
+from ...operations.privacy.blanks import find_blanks, is_blank_tag
+from ...operations.privacy.task_search import task_parameter_names
+from ...utils.parsing import parse_integer, parse_list
+from ...utils.parsing.suggestions import nearest
 from ..arguments import tenant
 from ..erasure_list import ErasureList, parse_erasure_list
 from ..erasure_review import ListReview, find_lines_to_check

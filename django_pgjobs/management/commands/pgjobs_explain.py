@@ -10,11 +10,11 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...conf import get_settings
-from ...observability.database.plans import Verdict, judge_statements
-from ...observability.database.schema import require_schema
-from ...parsing.suggestions import suggest
+from ...monitoring.database.plans import Verdict, judge_statements
+from ...monitoring.database.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.monitoring.explain import psql_scripts
+from ...utils.parsing.suggestions import suggest
 from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand

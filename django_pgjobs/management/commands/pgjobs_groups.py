@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...administration.access.groups import make_groups
+from ...operations.access.groups import make_groups
 from ..shard_command import DatabaseCommand
 
 

@@ -10,8 +10,8 @@ from shutil import get_terminal_size
 from textwrap import fill
 from typing import Any
 
-from ...observability.durations import duration
-from ...observability.status.health_report import report_health
+from ...monitoring.durations import duration
+from ...monitoring.status.health_report import report_health
 from ..output import one_line, write_table
 from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 

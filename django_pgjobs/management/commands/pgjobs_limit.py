@@ -7,14 +7,14 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.operations.limit_keys import (
+from ...conf import get_connection
+from ...operations.actions.limit_keys import (
     find_limit_declarations,
     override_key,
     stored_key,
 )
-from ...administration.operations.limits import COLUMNS, override_limit
-from ...administration.typed_keys import read_key_part
-from ...conf import get_connection
+from ...operations.actions.limits import COLUMNS, override_limit
+from ...operations.typed_keys import read_key_part
 from ...schema.gate_names import gate_label
 from ...shards import ask_each
 from ...store.monitoring.stuck import list_limit_rules

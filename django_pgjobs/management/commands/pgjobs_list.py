@@ -11,12 +11,12 @@ from django.db.models.fields.json import KT
 from django.db.models.lookups import In
 from django.utils.text import Truncator
 
-from ...administration.job_names import selected_names
-from ...administration.tenant_names import format_tenant
 from ...models import ActiveJob, CompletedJob, JobAttempt
-from ...observability.database.schema import require_schema
-from ...observability.durations import local_time
-from ...observability.tenant_keys import tenant_labels_for_jobs
+from ...monitoring.database.schema import require_schema
+from ...monitoring.durations import local_time
+from ...monitoring.tenant_keys import tenant_labels_for_jobs
+from ...operations.job_names import selected_names
+from ...operations.tenant_names import format_tenant
 from ...schema.job_meta import TASK_ID
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive

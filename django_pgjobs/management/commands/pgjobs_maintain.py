@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...alerts.watcher import alerts_on_demand
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
-from ...observability.database.schema import first_line, require_usable_schema
+from ...monitoring.alerts.watcher import alerts_on_demand
+from ...monitoring.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
-from ...terminal import log_to_stderr
+from ...utils.terminal import log_to_stderr
 from ...worker.process_changes import tracking_logger_changes
 from ...worker.role_checks import check_roles
 from ...worker.startup_checks import check_connections, check_schedules

@@ -7,13 +7,13 @@ from typing import Any, cast
 
 from django.core.management.base import CommandError
 
-from ...administration.filters import UnfinishedFilter
-from ...administration.operations import reassignments
-from ...administration.operations.forecasts import ALREADY_THERE, FINISHED, RUNNING, Batches, Skips
-from ...administration.operations.moves import (
+from ...operations.actions import reassignments
+from ...operations.actions.forecasts import ALREADY_THERE, FINISHED, RUNNING, Batches, Skips
+from ...operations.actions.moves import (
     JobMove,
     check_destination,
 )
+from ...operations.filters import UnfinishedFilter
 from ...states import FINAL, JobStatus
 from ...store.execute import JobId
 from ..arguments import add_period_options

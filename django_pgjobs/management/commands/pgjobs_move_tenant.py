@@ -11,9 +11,9 @@ from django.core.management.base import CommandError
 from django.db import Error
 from psycopg.errors import InsufficientPrivilege
 
-from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
-from ...observability.database.schema import first_line, require_usable_schema
+from ...monitoring.database.schema import first_line, require_usable_schema
+from ...operations.actions.tenant_moves import PATIENCE, Moved, TenantMove
 from ..arguments import add_reason_option, in_seconds, tenant
 from ..interaction import shell_user, showing_progress
 from ..shard_command import PrintingCommand

@@ -5,8 +5,8 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.operations import pause, pause_job
-from ...administration.operations.tenant_caps import pause_tenant
+from ...operations.actions import pause, pause_job
+from ...operations.actions.tenant_caps import pause_tenant
 from ..arguments import future
 from ..interaction import add_no_input_option, shell_user
 from ..queue_command import QueueCommand

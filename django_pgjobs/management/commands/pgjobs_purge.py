@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.operations import Purge
+from ...operations.actions import Purge
 from ...states import JobStatus
 from ..arguments import add_period_options
 from ..job_facts import add_status_option

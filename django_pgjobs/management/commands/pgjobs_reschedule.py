@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.operations.rescheduling import Rescheduling
+from ...operations.actions.rescheduling import Rescheduling
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options, future
 from ..job_facts import add_status_option

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...administration.operations import resume, resume_job
-from ...administration.operations.tenant_caps import resume_tenant
+from ...operations.actions import resume, resume_job
+from ...operations.actions.tenant_caps import resume_tenant
 from ..interaction import shell_user
 from ..queue_command import QueueCommand
 

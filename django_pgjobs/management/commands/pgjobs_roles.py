@@ -8,7 +8,7 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...conf import get_connection
-from ...observability.database.schema import require_schema
+from ...monitoring.database.schema import require_schema
 from ..options import Many
 from ..role_script import ROLES, explain_dropped_roles, role_script
 from ..shard_command import ShardCommand

@@ -17,24 +17,24 @@ from django.conf import settings
 from django.core.management.base import CommandError
 from django.db.models import QuerySet
 
-from ...administration.cron.declared_schedules import compare, synchronize
-from ...administration.cron.schedule_warnings import list_schedule_warnings
-from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
-from ...administration.cron.waiting_runs import list_waiting_runs
-from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
-from ...administration.tenant_names import format_tenant
+from ...cron.dates import in_utc, read_date, warn_of_past_end
+from ...cron.mistakes import find_mistakes
+from ...cron.previews import MAX_COUNT, preview
+from ...cron.timetables import read_timing
 from ...definitions.registry import registry
-from ...definitions.schedules.dates import in_utc, read_date, warn_of_past_end
-from ...definitions.schedules.mistakes import find_mistakes
-from ...definitions.schedules.previews import MAX_COUNT, preview
-from ...definitions.schedules.timetables import read_timing
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
-from ...observability.database.schema import require_schema
-from ...observability.tenant_keys import read_tenant_labels
-from ...parsing import parse_list
-from ...parsing.suggestions import nearest
+from ...monitoring.database.schema import require_schema
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.actions.schedules import pause_schedule, resume_schedule, run_schedule
+from ...operations.schedules.declared_schedules import compare, synchronize
+from ...operations.schedules.schedule_warnings import list_schedule_warnings
+from ...operations.schedules.upcoming import is_active, list_upcoming, local_dates
+from ...operations.schedules.waiting_runs import list_waiting_runs
+from ...operations.tenant_names import format_tenant
 from ...shards import ask_each
+from ...utils.parsing import parse_list
+from ...utils.parsing.suggestions import nearest
 from ..arguments import Tenants, add_reason_option, integer, tenant
 from ..interaction import add_no_input_option, shell_user
 from ..job_selection import check_tenant_keyword

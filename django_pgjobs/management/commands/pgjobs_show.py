@@ -11,22 +11,22 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.operations.inspections import inspect_job
-from ...administration.tenant_names import format_tenant, read_tenant_names
+from ...arguments.guards import unguard_payload, unguard_value
 from ...celery.display import readable_arguments, show_call
 from ...celery.messages import find_task_id, read_call
-from ...definitions.arguments.guards import unguard_payload, unguard_value
-from ...definitions.arguments.masking import mask, redact_arguments, show_arguments
-from ...definitions.attempts.encryption import RESULT, show_log
-from ...definitions.attempts.typed_results import result_data_for_display
+from ...definitions.privacy.masking import mask, redact_arguments, show_arguments
 from ...exceptions import OperationError
+from ...handler.encryption import RESULT, show_log
+from ...handler.typed_results import result_data_for_display
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
 from ...models.steps import steps_with_status
-from ...observability.database.schema import require_schema
-from ...observability.jobs.output import show_output
-from ...observability.jobs.steps import describe_wait, find_wait
-from ...observability.tenant_keys import visible_tenant_keys
+from ...monitoring.database.schema import require_schema
+from ...monitoring.jobs.output import show_output
+from ...monitoring.jobs.steps import describe_wait, find_wait
+from ...monitoring.tenant_keys import visible_tenant_keys
+from ...operations.actions.inspections import inspect_job
+from ...operations.tenant_names import format_tenant, read_tenant_names
 from ...schema.job_meta import TENANT_KEY
 from ...store.monitoring.tenant_keys import StoredKey
 from ..arguments import add_ids_argument

@@ -8,11 +8,11 @@ from django.db.models import Count
 
 from ...conf import get_connection, get_settings
 from ...models import ActiveJob
-from ...observability.database.schema import require_schema
-from ...observability.durations import duration
-from ...observability.scaling import wanted_slots
-from ...observability.status.health import read_queue_states
-from ...observability.status.problems import COUNT_AT_MOST
+from ...monitoring.database.schema import require_schema
+from ...monitoring.durations import duration
+from ...monitoring.scaling import wanted_slots
+from ...monitoring.status.health import read_queue_states
+from ...monitoring.status.problems import COUNT_AT_MOST
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_history, read_statistics
 from ..output import as_json, write_table

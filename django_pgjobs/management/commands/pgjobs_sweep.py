@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.privacy.sweeping import sweep
+from ...operations.privacy.sweeping import sweep
 from ..interaction import add_no_input_option, showing_progress
 from ..shard_command import DatabaseCommand
 

@@ -8,13 +8,13 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.operations.tenant_caps import change_tenant
-from ...administration.operations.tenant_offboarding import TIMEOUT, offboard_tenant
-from ...administration.tenant_names import format_tenant
 from ...conf import get_settings
 from ...models import TenantConfig
-from ...observability.database.schema import require_schema
-from ...observability.tenant_keys import read_tenant_labels
+from ...monitoring.database.schema import require_schema
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.actions.tenant_caps import change_tenant
+from ...operations.actions.tenant_offboarding import TIMEOUT, offboard_tenant
+from ...operations.tenant_names import format_tenant
 from ...shards import on_shard, shard_of_tenant
 from ..arguments import add_reason_option, in_seconds, integer_or_none, read_numbers, tenant
 from ..interaction import add_no_input_option, shell_user, showing_progress

@@ -19,9 +19,14 @@ from django.core.management.base import CommandError
 from django.db import connections
 
 from ...alerts import Alert
-from ...alerts.channels import Channel, configured_channels, list_problem_channels, request
-from ...alerts.senders import DEADLINE, call_in_thread
 from ...conf import get_settings, get_shards
+from ...monitoring.alerts.channels import (
+    Channel,
+    configured_channels,
+    list_problem_channels,
+    request,
+)
+from ...monitoring.alerts.senders import DEADLINE, call_in_thread
 from ..shard_command import PrintingCommand
 
 #: Django's backends for development and tests, which accept every message and deliver none.

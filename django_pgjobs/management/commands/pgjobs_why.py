@@ -6,8 +6,8 @@ from argparse import ArgumentParser
 from dataclasses import asdict
 from typing import Any
 
-from ...observability.database.schema import require_schema
-from ...observability.diagnosis import diagnose
+from ...monitoring.database.schema import require_schema
+from ...monitoring.diagnosis import diagnose
 from ..arguments import add_ids_argument
 from ..names import refuse_unknown_ids
 from ..shard_command import ShardCommand

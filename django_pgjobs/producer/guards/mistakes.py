@@ -16,8 +16,8 @@ from django.db.models.functions import Now
 
 from ...adapters.django_tests import is_test_run
 from ...conf import get_settings
-from ...definitions.attempts.context import running_job
 from ...definitions.registry import registry
+from ...handler.context import running_job
 from ...store.enqueue import NewJob
 
 P = ParamSpec("P")

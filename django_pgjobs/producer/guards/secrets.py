@@ -7,15 +7,15 @@ import logging
 from functools import cache
 from typing import Any, Final
 
+from ...arguments.payloads import encode
+from ...arguments.secret_values import find_secret, find_suspect, has_secret_link
+from ...arguments.task_arguments import name_arguments
 from ...conf import get_settings
-from ...definitions.arguments.encryption import encrypt_arguments
-from ...definitions.arguments.payloads import encode
-from ...definitions.arguments.protection import names_to_encrypt
-from ...definitions.arguments.removal import REMOVED, has_placeholder
-from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
-from ...definitions.arguments.task_arguments import name_arguments
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition, positional_values
+from ...definitions.privacy.encryption import encrypt_arguments
+from ...definitions.privacy.protection import names_to_encrypt
+from ...definitions.privacy.removal import REMOVED, has_placeholder
 from ...definitions.registry import registry
 from ...exceptions import InvalidPayload
 from ...schema.job_meta import DATA, read_meta_entry

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from ...parsing.suggestions import suggest
+from ...utils.parsing.suggestions import suggest
 
 _ATTEMPTS: Final = "Use max_attempts=…, which also counts the first attempt, so add one."
 _BACKOFF: Final = "Use @job(backoff=Backoff(base=…, cap=…)), with timedeltas."

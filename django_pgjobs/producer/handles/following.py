@@ -25,14 +25,14 @@ from asgiref.sync import sync_to_async
 from django.db import Error, connections
 
 from ...conf import get_settings
-from ...definitions.attempts.context import running_job
-from ...definitions.attempts.encryption import DECRYPTION_ERRORS
-from ...definitions.attempts.persistence import is_in_transaction
 from ...exceptions import ShardUnavailable
-from ...parsing import Duration
+from ...handler.context import running_job
+from ...handler.encryption import DECRYPTION_ERRORS
+from ...handler.persistence import is_in_transaction
 from ...shards import on_shard
 from ...store.execute import JobId
 from ...store.outages import find_failed_connection, is_unavailable
+from ...utils.parsing import Duration
 from ..guards.mistakes import sync_only
 from ..guards.row_security import find_tenant_settings, reading_as
 from .output import JobOutput, Reader, find_output, parse_position

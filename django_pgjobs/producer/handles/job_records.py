@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from ...arguments.payloads import encode, is_erased
 from ...conf import get_connection
-from ...definitions.arguments.encryption import upcast_arguments
-from ...definitions.arguments.payloads import encode, is_erased
-from ...definitions.attempts.uids import derive_uid, epoch_microseconds
+from ...definitions.privacy.encryption import upcast_arguments
 from ...definitions.registry import registry
 from ...exceptions import UndecodablePayload
+from ...handler.uids import derive_uid, epoch_microseconds
 from ...store.failures import noting_failure
 from .polling import read_job
 

@@ -26,17 +26,17 @@ from django.db.models import QuerySet
 from django.db.models.fields.json import KT
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
+from ...arguments.payloads import not_stored_reason
 from ...conf import get_settings
-from ...definitions.arguments.payloads import not_stored_reason
-from ...definitions.attempts.encryption import DECRYPTION_ERRORS, RESULT
-from ...definitions.attempts.progress import JobProgress, decode_progress
-from ...definitions.attempts.results import (
+from ...exceptions import ResultNotStored
+from ...handler.encryption import DECRYPTION_ERRORS, RESULT
+from ...handler.progress import JobProgress, decode_progress
+from ...handler.results import (
     raise_if_not_stored,
     rebuild_decrypted_result,
     rebuild_result_or_misfit,
 )
-from ...definitions.attempts.typed_results import is_typed
-from ...exceptions import ResultNotStored
+from ...handler.typed_results import is_typed
 from ...schema.job_meta import TENANT_KEY
 from ...shards import ask_for_many
 from ...states import FINAL, JobStatus

@@ -10,16 +10,16 @@ from uuid import UUID
 from django.db import connections, transaction
 
 from ...conf import get_settings
-from ...definitions.steps.values import (
+from ...exceptions import InvalidPayload
+from ...handler.steps.values import (
     StepCipher,
     encode_within_size_limit,
     job_may_have_secrets,
     name_problem,
 )
-from ...exceptions import InvalidPayload
-from ...parsing import from_numpy, short_repr
 from ...shards import ask_for, on_shard
 from ...store.steps import find_recipient, insert_message, resume_jobs
+from ...utils.parsing import from_numpy, short_repr
 from ..transactions import check_transactions
 from ..waking import wake_queues
 

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from ...adapters.pickles import pickled_from
 from ...conf import get_connection
-from ...definitions.attempts.encryption import OUTPUT
+from ...handler.encryption import OUTPUT
 from ...states import FINAL, JobStatus
 from ...store.failures import noting_failure
 from ...store.output import StoredPiece, read_output

@@ -12,10 +12,10 @@ from typing import TypeVar
 from django.db import connections
 from django.db.transaction import TransactionManagementError
 
-from ...definitions.attempts.context import running_job
 from ...exceptions import JobNotFound
-from ...parsing import Duration, parse_duration
+from ...handler.context import running_job
 from ...shards import ask_for
+from ...utils.parsing import Duration, parse_duration
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_connection
-from ...definitions.steps.values import StepCipher
+from ...handler.steps.values import StepCipher
 from ...shards import on_shard_of
 from ...store.failures import noting_failure
 

@@ -18,13 +18,13 @@ from uuid import UUID
 
 from django.utils.dateparse import parse_date, parse_datetime, parse_duration, parse_time
 
-from ...definitions.arguments.codec import Typed, from_json, untagged
-from ...definitions.arguments.encryption import read_arguments
-from ...definitions.arguments.objects import distinguishing_state, to_data
-from ...definitions.arguments.payloads import encode_value
-from ...definitions.attempts.context import JobContext, rerun_state
+from ...arguments.codec import Typed, from_json, untagged
+from ...arguments.objects import distinguishing_state, to_data
+from ...arguments.payloads import encode_value
 from ...definitions.definition import JobDefinition
+from ...definitions.privacy.encryption import read_arguments
 from ...exceptions import InvalidPayload, StorageUnavailable
+from ...handler.context import JobContext, rerun_state
 from ...store.enqueue import NewJob
 
 #: Parsers by the type to compare with. A model's attribute keeps the text that it was assigned

@@ -17,7 +17,7 @@ from operator import attrgetter
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...definitions.attempts.context import running_job
+from ...handler.context import running_job
 from ...store.enqueue import NewJob, key_gate
 from ...store.execute import JobId
 from ...store.keys import Duplicate, find_duplicates

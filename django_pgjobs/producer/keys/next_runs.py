@@ -7,7 +7,7 @@ cases it may insert a job after all:
   that polls an API does.
 - A *rerun*. The handler saves a row, and a signal receiver enqueues the job again as a side
   effect. That could loop forever, so consecutive reruns are counted in a *streak*, which has a
-  limit (definitions/attempts/reruns.py).
+  limit (handler/reruns.py).
 
 The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
 
@@ -31,13 +31,13 @@ from datetime import UTC, datetime, timedelta
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...definitions.arguments.payloads import encode
-from ...definitions.attempts.chunks import ChunkedJob
-from ...definitions.attempts.context import JobContext, rerun_state, running_job
-from ...definitions.attempts.reruns import Streak, extend_streak, read_streak
-from ...definitions.attempts.timeouts import monotonic
+from ...arguments.payloads import encode
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
+from ...handler.chunks import ChunkedJob
+from ...handler.context import JobContext, rerun_state, running_job
+from ...handler.reruns import Streak, extend_streak, read_streak
+from ...handler.timeouts import monotonic
 from ...schema.job_meta import PREVIOUS_RUN, RERUNS, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import JobId

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from ...definitions.arguments.payloads import encode
+from ...arguments.payloads import encode
 from ...schema.job_meta import EXPIRES_IN, parse_meta, read_meta_entry
 
 

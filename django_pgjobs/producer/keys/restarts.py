@@ -24,8 +24,8 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...definitions.arguments.payloads import encode
-from ...definitions.attempts.context import running_job
+from ...arguments.payloads import encode
+from ...handler.context import running_job
 from ...schema.job_meta import PREDECESSOR, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import Executor, JobId

@@ -22,10 +22,10 @@ from typing import Any, Final
 from django.db import DatabaseError, transaction
 from django.utils.connection import ConnectionDoesNotExist
 
-from ...definitions.attempts.context import JobContext, claimed_meta
-from ...definitions.attempts.submitted_calls import parent_job
-from ...definitions.schedules.timetables import read_timetable
+from ...cron.timetables import read_timetable
 from ...exceptions import InvalidSchedule
+from ...handler.context import JobContext, claimed_meta
+from ...handler.submitted_calls import parent_job
 from ...schema.job_meta import SCHEDULE, SLOT, SOURCE_RUN
 from ...store.enqueue import NewJob
 from ...store.keys import key_policies

@@ -19,9 +19,9 @@ from typing import Final
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...conf import get_settings
-from ...definitions.attempts.context import running_job
-from ...definitions.steps.withdrawals import own_and_workflow_ids
 from ...exceptions import InvalidOption
+from ...handler.context import running_job
+from ...handler.steps.withdrawals import own_and_workflow_ids
 from ...store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
 from ...store.gates.dependencies import Dependency, find_unfinished_parents

@@ -18,10 +18,10 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...definitions.attempts.reruns import meta_with_requested_start
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import shortened
 from ...exceptions import InvalidOption
+from ...handler.reruns import meta_with_requested_start
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
 from ..enqueue_requests import EnqueueRequest, job_rows

@@ -7,7 +7,7 @@ CREATE TABLE pgjobs_alerts (
     -- The process that checks for problems, and until when.
     watcher_id  text        NOT NULL,
     expires_at  timestamptz NOT NULL,
-    -- See alerts/ledger.py. The state contains no job arguments.
+    -- See monitoring/alerts/ledger.py. The state contains no job arguments.
     state       jsonb       NOT NULL DEFAULT '{}',
 
     CONSTRAINT pgjobs_alerts_pkey PRIMARY KEY (id),

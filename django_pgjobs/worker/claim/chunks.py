@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final, NamedTuple
 
-from ...definitions.arguments.payloads import encode
-from ...definitions.attempts.chunk_splits import best_verdict, read_split
+from ...arguments.payloads import encode
 from ...definitions.registry import Registry
+from ...handler.chunk_splits import best_verdict, read_split
 from ...schema.job_meta import ACTIVE_ZONE, DATA, LANGUAGE, read_meta_entry
 from ...states import SUSPECT_AFTER
 from ...store.claim import ClaimedJob, check_samples, claim_chunk, mark_capped_jobs

@@ -15,9 +15,9 @@ from collections import defaultdict
 from time import monotonic
 from typing import Final
 
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE, was_refused
-from ...definitions.attempts.free_retries import UNBUILT
 from ...definitions.registry import Registry
+from ...handler.errors import NEEDS_NEWER_CODE, was_refused
+from ...handler.free_retries import UNBUILT
 from ...store.finish import AttemptOutcome, UnsuccessfulEnding
 from ...store.monitoring.server import read_now
 from ...store.refused_jobs import RefusedJob, list_next_refused_jobs, stage_refused_jobs

@@ -24,10 +24,10 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.arguments.payloads import encode_not_stored
-from ...definitions.attempts.errors import as_ascii
+from ...arguments.payloads import encode_not_stored
 from ...definitions.registry import Registry
 from ...definitions.registry import registry as default_registry
+from ...handler.errors import as_ascii
 from ...states import JobStatus
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session

@@ -21,8 +21,8 @@ from typing import Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.attempts.context import StopReason, mark_cancelled, reported_progress
-from ...definitions.attempts.inspections import encode_inspection
+from ...handler.context import StopReason, mark_cancelled, reported_progress
+from ...handler.inspections import encode_inspection
 from ...states import JobStatus, Outcome
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, JobId, WorkerId

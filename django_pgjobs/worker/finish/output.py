@@ -24,9 +24,9 @@ from weakref import WeakKeyDictionary
 import psycopg
 from psycopg.errors import InsufficientPrivilege, UndefinedTable, UntranslatableCharacter
 
-from ...definitions.attempts.encryption import OUTPUT
-from ...definitions.attempts.errors import as_ascii, escaped
-from ...definitions.attempts.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
+from ...handler.encryption import OUTPUT
+from ...handler.errors import as_ascii, escaped
+from ...handler.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient

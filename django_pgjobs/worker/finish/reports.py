@@ -25,7 +25,7 @@ from queue import SimpleQueue
 from time import monotonic, thread_time
 from typing import Final
 
-from ...definitions.arguments.files import FILE_MARK
+from ...definitions.files import FILE_MARK
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Success, UnsuccessfulEnding
 from ..attempts import Attempt, build_context

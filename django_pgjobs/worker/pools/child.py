@@ -25,21 +25,21 @@ from types import FrameType
 from typing import Any, Final
 
 from ...conf import PgJobsSettings, get_settings
-from ...definitions.attempts.context import (
+from ...definitions.pools import PROCESSES
+from ...definitions.registry import Registry, registry
+from ...handler.context import (
     JobContext,
     StopReason,
     reported_progress,
     tell_to_stop,
 )
-from ...definitions.attempts.decimals import note_decimal_context
-from ...definitions.attempts.output import FLUSH_WITHIN, Output, Section
-from ...definitions.attempts.timeouts import uninterruptible
-from ...definitions.pools import PROCESSES
-from ...definitions.registry import Registry, registry
+from ...handler.output import FLUSH_WITHIN, Output, Section
+from ...handler.timeouts import uninterruptible
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId, read_statements
 from ...store.finish import EndedJob
-from ...terminal import log_to_stderr
+from ...utils.decimals import note_decimal_context
+from ...utils.terminal import log_to_stderr
 from ..attempts import Attempt, build_context
 from ..extensions import find_extension
 from ..forks import close_in_forks, isolate_forks

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from random import Random
 
 from ...conf import PgJobsSettings
-from ...definitions.attempts.timeouts import monotonic
 from ...definitions.pools import ASYNC, COMMANDS, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted
+from ...handler.timeouts import monotonic
 from ...store.execute import WorkerId
 from ..attempts import Attempt
 from ..capacity import SPARE, PoolLoad

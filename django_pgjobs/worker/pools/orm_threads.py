@@ -27,8 +27,8 @@ from asgiref.sync import sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...adapters.asgiref import ORM_THREADS, context_for
-from ...script_prefix import apply_script_prefix
 from ...sentry import pass_scope_to
+from ...utils.script_prefix import apply_script_prefix
 from ..attempts import Attempt
 from ..frames import stack_of_thread
 from ..run.connections.cleanup import (

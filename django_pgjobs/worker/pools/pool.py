@@ -17,11 +17,11 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, Protocol
 
-from ...definitions.attempts.context import StopReason
-from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.pools import CHILD_POOLS, COMMANDS, PROCESSES, THREADS, choose_pool
 from ...definitions.registry import Registry
+from ...handler.context import StopReason
+from ...handler.timeouts import monotonic
 from ...states import SUSPECT_AFTER
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads

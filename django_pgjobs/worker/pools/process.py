@@ -18,7 +18,7 @@ from multiprocessing import Pipe
 from time import monotonic, sleep
 from typing import Any, Final
 
-from ...definitions.attempts.context import JobContext
+from ...handler.context import JobContext
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import EndedJob

@@ -27,11 +27,11 @@ from typing import Final, NamedTuple
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ...definitions.attempts.context import open_output, start_timeouts
-from ...definitions.attempts.output import Section
-from ...definitions.attempts.queued_mail import forget_mail
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
+from ...handler.context import open_output, start_timeouts
+from ...handler.output import Section
+from ...handler.queued_mail import forget_mail
 from ...states import FAILURES
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding

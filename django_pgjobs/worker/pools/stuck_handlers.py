@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from time import monotonic, sleep
 from typing import Final, Protocol
 
-from ...definitions.attempts.timeouts import has_timed_out
 from ...definitions.pools import THREADS
 from ...exceptions import JobTimeout
+from ...handler.timeouts import has_timed_out
 from ..attempts import Attempt
 from ..capacity import SPARE
 from ..run.outcomes.end_attempt import end_from_outside

@@ -20,7 +20,7 @@ from typing import Final
 
 from ...definitions.registry import registry
 from ...store.execute import read_statements
-from ...terminal import log_to_stderr
+from ...utils.terminal import log_to_stderr
 from ..forks import close_in_forks
 from ..monkey_patches import is_patched
 from ..process_changes import register_undo, tracking_logger_changes

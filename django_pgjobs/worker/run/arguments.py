@@ -6,11 +6,11 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from ...definitions.arguments.encryption import read_arguments
-from ...definitions.arguments.hook_arguments import upcast_for_hook
-from ...definitions.arguments.inputs import from_scheduled_run
-from ...definitions.arguments.safe_text import restore_safe_text
+from ...arguments.inputs import from_scheduled_run
+from ...arguments.safe_text import restore_safe_text
 from ...definitions.definition import JobDefinition
+from ...definitions.hook_arguments import upcast_for_hook
+from ...definitions.privacy.encryption import read_arguments
 from ...definitions.schedules.slots import read_scheduled_slot
 from ...schema.job_meta import SAFE_TEXT, read_meta_entry
 from ...store.claim import ClaimedJob

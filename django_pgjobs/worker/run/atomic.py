@@ -23,10 +23,10 @@ from django.db import IntegrityError, OperationalError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import CheckViolation, SerializationFailure
 
-from ...definitions.arguments.removal import clean_arguments
-from ...definitions.attempts.context import JobContext
-from ...definitions.attempts.transactions import HandlerTransaction
+from ...definitions.privacy.removal import clean_arguments
 from ...exceptions import LeaseLost
+from ...handler.context import JobContext
+from ...handler.transactions import HandlerTransaction
 from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId

@@ -13,8 +13,8 @@ from functools import partial
 from typing import Any, Final
 
 from ...adapters.asgiref import TASKS, AsyncToSyncCall, wrapped_function
-from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
+from ...handler.context import JobContext, running_job
 from ..process_changes import patch
 from .stopping.halts import Halted
 from .stopping.origins import Origin, create_task, origins

@@ -33,11 +33,14 @@ from asgiref.sync import sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ... import signals
-from ...definitions.arguments.codec import Typed
-from ...definitions.arguments.files import FILE_MARK
-from ...definitions.arguments.generated import check_attempt
-from ...definitions.attempts.chunks import ChunkedJob
-from ...definitions.attempts.context import (
+from ...arguments.codec import Typed
+from ...arguments.generated import check_attempt
+from ...definitions.definition import JobDefinition
+from ...definitions.files import FILE_MARK
+from ...definitions.registry import Registry
+from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...handler.chunks import ChunkedJob
+from ...handler.context import (
     captured_log,
     mark_final_error,
     rerun_state,
@@ -45,17 +48,14 @@ from ...definitions.attempts.context import (
     set_running_job,
     start_timeouts,
 )
-from ...definitions.attempts.decimals import copy_decimal_context
-from ...definitions.attempts.errors import class_path
-from ...definitions.attempts.locales import activate_locale
-from ...definitions.attempts.middleware import GetResult
-from ...definitions.attempts.reruns import find_rerun_error
-from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
-from ...definitions.definition import JobDefinition
-from ...definitions.registry import Registry
-from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...handler.errors import class_path
+from ...handler.locales import activate_locale
+from ...handler.middleware import GetResult
+from ...handler.reruns import find_rerun_error
+from ...handler.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...producer.keys.origins import record_hook_origins
 from ...schema.job_meta import OLDER_JOB, read_meta_entry
+from ...utils.decimals import copy_decimal_context
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..frames import warn_of_unsafe_reads

@@ -18,9 +18,9 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from ...adapters.asgiref import SyncToAsyncCall
-from ...definitions.attempts.context import JobContext, running_job
-from ...definitions.attempts.submitted_calls import call_for_job, parent_job
-from ...definitions.attempts.timeouts import has_timed_out
+from ...handler.context import JobContext, running_job
+from ...handler.submitted_calls import call_for_job, parent_job
+from ...handler.timeouts import has_timed_out
 from ...producer.keys.origins import record_await_origins
 from ..process_changes import once, patch
 from .event_loops import track_async_to_sync

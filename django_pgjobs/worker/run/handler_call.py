@@ -30,14 +30,14 @@ from typing import Any, Final
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured, MiddlewareNotUsed
 
-from ...definitions.attempts.chunks import ChunkedJob
-from ...definitions.attempts.context import JobContext
-from ...definitions.attempts.lifecycle import Lifecycle
-from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
-from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
+from ...handler.chunks import ChunkedJob
+from ...handler.context import JobContext
+from ...handler.lifecycle import Lifecycle
+from ...handler.middleware import Factory, GetResult, can_run, find_factory
+from ...handler.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
 from .connections.cleanup import cancel_queries
 from .event_loops import prepare_loop

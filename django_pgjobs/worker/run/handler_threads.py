@@ -12,7 +12,7 @@ from functools import wraps
 from threading import Thread
 from typing import Any
 
-from ...definitions.attempts.submitted_calls import parent_job
+from ...handler.submitted_calls import parent_job
 from ..process_changes import once, patch
 from ..watchdog import IS_FREE_THREADED, empty_context_arguments
 

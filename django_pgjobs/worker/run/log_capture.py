@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 
 from ...conf import PgJobsSettings
-from ...definitions.attempts.context import captured_log, running_job, set_captured_log
-from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
+from ...handler.context import captured_log, running_job, set_captured_log
+from ...handler.logs import AttemptLog
 from .outcomes.reporting import is_outcome_log_record
 
 

@@ -22,7 +22,7 @@ from typing import Any, Final
 from django.db.backends.signals import connection_created
 from django.dispatch import receiver
 
-from ...definitions.attempts.context import JobContext
+from ...handler.context import JobContext
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
 from .connections.cleanup import QueryMonitor, close_connection, close_connections

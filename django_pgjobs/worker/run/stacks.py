@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from types import CodeType
 from typing import Any, Final
 
-from ...definitions.attempts.context import JobContext, captured_log
-from ...definitions.attempts.errors import MAX_TRACEBACK, storable
+from ...handler.context import JobContext, captured_log
+from ...handler.errors import MAX_TRACEBACK, storable
 from ..attempts import Attempt
 from ..frames import frames_of_thread, stack_of_coroutine, stack_of_thread
 

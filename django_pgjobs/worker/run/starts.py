@@ -12,8 +12,8 @@ from typing import Final
 
 from django.db import Error, connections
 
-from ...definitions.attempts.persistence import retry_write
 from ...exceptions import JobInterrupted
+from ...handler.persistence import retry_write
 from ...store.finish import start_attempts
 from ..attempts import Attempt, Phase
 

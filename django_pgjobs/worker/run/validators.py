@@ -15,12 +15,12 @@ from typing import TypeVar
 
 from asgiref.sync import sync_to_async
 
-from ...definitions.arguments.codec import TYPED
-from ...definitions.arguments.encryption import has_encrypted
-from ...definitions.arguments.objects import classes_in
-from ...definitions.arguments.signatures import parameter_annotation
-from ...definitions.attempts.typed_results import returned_classes
+from ...arguments.codec import TYPED
+from ...arguments.objects import classes_in
+from ...arguments.signatures import parameter_annotation
 from ...definitions.definition import JobDefinition
+from ...definitions.privacy.encryption import has_encrypted
+from ...handler.typed_results import returned_classes
 from ..attempts import Attempt
 
 T = TypeVar("T")

@@ -7,10 +7,10 @@ import socket
 
 import pytest
 
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.administration.operations import pause
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.actions import pause
+from django_pgjobs.operations.filters import UnfinishedFilter
 from tests import factories
 from tests.admin.conftest import url
 

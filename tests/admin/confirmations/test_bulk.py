@@ -12,10 +12,11 @@ from django.contrib import admin
 from django.db import connections
 from django.utils.html import escape
 
-from django_pgjobs.administration import bulk, filters, operations
-from django_pgjobs.administration.bulk import previews
-from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobAttempt
+from django_pgjobs.operations import actions as operations
+from django_pgjobs.operations import bulk, filters
+from django_pgjobs.operations.bulk import previews
+from django_pgjobs.operations.filters import UnfinishedFilter
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, agree, url
 

@@ -6,8 +6,8 @@ import pytest
 from django.utils.html import strip_tags
 
 from django_pgjobs import operations
-from django_pgjobs.administration import bulk
 from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob
+from django_pgjobs.operations import bulk
 from tests import factories
 from tests.admin.conftest import agree, url
 from tests.admin.walking import open_form

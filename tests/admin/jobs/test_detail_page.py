@@ -9,7 +9,7 @@ from html.parser import HTMLParser
 import pytest
 from django.contrib import admin
 
-from django_pgjobs.definitions.arguments.payloads import encode_not_stored
+from django_pgjobs.arguments.payloads import encode_not_stored
 from django_pgjobs.models import JobAttempt, JobWorker
 from tests import factories
 from tests.admin.conftest import MODELS, VIEW_ALL, url

@@ -9,8 +9,8 @@ from django.db import connection
 
 from django_pgjobs import enqueue
 from django_pgjobs.admin.common.graphs import NODES_AT_MOST
-from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
-from django_pgjobs.definitions.attempts.inspections import encode_inspection
+from django_pgjobs.handler.errors import NEEDS_NEWER_CODE
+from django_pgjobs.handler.inspections import encode_inspection
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.hung_jobs import report_inspection

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import job
-from django_pgjobs.administration.operations.cloning import clone
-from django_pgjobs.administration.operations.schedules import run_schedule
 from django_pgjobs.exceptions import InvalidHandler, OperationError
+from django_pgjobs.operations.actions.cloning import clone
+from django_pgjobs.operations.actions.schedules import run_schedule
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.admin.conftest import change_schedule, noop, url

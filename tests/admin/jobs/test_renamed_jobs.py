@@ -7,10 +7,10 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import operations
-from django_pgjobs.administration.bulk import work_on
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob
 from django_pgjobs.operations import UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.operations.bulk import work_on
 from tests import factories
 from tests.admin.conftest import url
 from tests.night import ADMIN

@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs import JobContext, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.observability.diagnosis import diagnose_row
+from django_pgjobs.monitoring.diagnosis import diagnose_row
 from tests.admin.conftest import url
 from tests.producer.attempts import running
 

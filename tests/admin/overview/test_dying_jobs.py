@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration import bulk
-from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.models import BulkAct, CompletedJob
+from django_pgjobs.operations import bulk
+from django_pgjobs.operations.filters import UnsuccessfulFilter
 from tests import factories
 from tests.admin.conftest import agree, url
 from tests.night import ADMIN

@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.models.internal import AlertState
+from django_pgjobs.monitoring.alerts.ledger import Ledger
+from tests.monitoring.backlogs import ago
 from tests.night import ADMIN
-from tests.observability.backlogs import ago
 
 pytestmark = pytest.mark.django_db
 

@@ -13,8 +13,8 @@ from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.operations import change_limit, pause, pause_job
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, messages_of, url
+from tests.monitoring.backlogs import ago, blocked
 from tests.night import ADMIN
-from tests.observability.backlogs import ago, blocked
 
 pytestmark = pytest.mark.django_db
 

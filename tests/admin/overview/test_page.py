@@ -18,7 +18,7 @@ from django_pgjobs.admin.jobs.facts import read_row_details
 from django_pgjobs.admin.overview import page as overview
 from django_pgjobs.admin.overview.hosts import read_hosts
 from django_pgjobs.models import JobWorker, QueueConfig
-from django_pgjobs.observability.status import health, problems
+from django_pgjobs.monitoring.status import health, problems
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, messages_of, url
 

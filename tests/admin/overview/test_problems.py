@@ -9,13 +9,13 @@ import pytest
 from django.urls import reverse
 
 from django_pgjobs.admin.gates.batch_pages import BatchSummary
-from django_pgjobs.administration.operations import pause_job
-from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
+from django_pgjobs.handler.errors import NEEDS_NEWER_CODE
+from django_pgjobs.operations.actions import pause_job
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.monitoring.lists import list_batches
 from tests import factories
 from tests.admin.conftest import VIEW_ALL
-from tests.observability.backlogs import (
+from tests.monitoring.backlogs import (
     ago,
     blocked,
     failing,

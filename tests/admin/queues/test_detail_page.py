@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration import operations
 from django_pgjobs.models import AuditEntry, QueueConfig
+from django_pgjobs.operations import actions
 from tests import factories
 from tests.admin.conftest import url
 
@@ -18,7 +18,7 @@ def test_a_paused_queue_shows_the_reason_and_its_pending_jobs(operator):
     due = factories.server_now() - timedelta(hours=1)
     factories.pending_jobs(2, queue_name="email", tenant_id=7, scheduled_at=due)
     factories.JobWorkerFactory(queues=["email", "bulk"])
-    operations.pause(None, "email", reason="The templates are being migrated.")
+    actions.pause(None, "email", reason="The templates are being migrated.")
 
     response = operator.get(url("queueconfig", "change", "email"))
 

@@ -13,7 +13,7 @@ from django.utils.html import escape
 
 from django_pgjobs import job
 from django_pgjobs.admin.schedules.descriptions import describe_cron
-from django_pgjobs.definitions.schedules.previews import preview
+from django_pgjobs.cron.previews import preview
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.schedules import fire_slots, skip_slots
 from tests import factories

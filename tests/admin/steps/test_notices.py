@@ -10,7 +10,7 @@ from django.urls import reverse
 from django_pgjobs import JobContext
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import url
 

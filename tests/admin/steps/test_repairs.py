@@ -13,12 +13,12 @@ from django.core.management import call_command
 from django.urls import reverse
 
 from django_pgjobs import Cancel, JobContext, get_job, operations
-from django_pgjobs.administration.operations import step_forecasts
-from django_pgjobs.administration.operations.rescheduling import replay_workflow
 from django_pgjobs.exceptions import PermissionRequired
 from django_pgjobs.models import AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
+from django_pgjobs.operations.actions import step_forecasts
+from django_pgjobs.operations.actions.rescheduling import replay_workflow
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 

@@ -9,8 +9,8 @@ from django.urls import reverse
 
 from django_pgjobs import JobContext, Snooze, signals
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
-from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.errors import error_groups
+from django_pgjobs.monitoring.diagnosis import diagnose
+from django_pgjobs.monitoring.errors import error_groups
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import agree, url
 from tests.tiers import sample

@@ -14,7 +14,7 @@ from django_pgjobs import Cancel, JobContext, enqueue_batch, get_job, job
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.steps import JobMessage, JobStep
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 

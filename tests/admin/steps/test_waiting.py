@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs import JobContext, Snooze, operations
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.app.jobs import noop

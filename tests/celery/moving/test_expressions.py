@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.celery.moving.periodic_tasks import to_cron_expression
-from django_pgjobs.definitions.schedules.timetables import read_timetable
+from django_pgjobs.cron.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 
 START = datetime(2026, 1, 1, tzinfo=UTC)

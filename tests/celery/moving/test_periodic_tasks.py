@@ -16,13 +16,13 @@ from django.db import connection
 from django.utils import timezone
 
 from django_pgjobs import job, preview_schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.cron.upcoming import list_upcoming
-from django_pgjobs.definitions.arguments.payloads import decode_payload
+from django_pgjobs.arguments.payloads import decode_payload
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
+from django_pgjobs.operations.schedules.upcoming import list_upcoming
 from django_pgjobs.producer.decorator import declare_schedule
 
 pytestmark = pytest.mark.django_db

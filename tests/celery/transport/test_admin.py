@@ -13,13 +13,13 @@ from celery import Celery
 from django.core.management.base import CommandError
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.celery.running.definitions import register
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.observability.status.lateness import _is_missing
+from django_pgjobs.monitoring.status.lateness import _is_missing
+from django_pgjobs.operations.actions.cloning import clone
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import client_of, url, viewer  # noqa: F401
 from tests.management.calls import answer, run

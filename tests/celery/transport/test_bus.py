@@ -10,7 +10,7 @@ from django.db import connection as django_connection
 from kombu.common import Broadcast
 
 from django_pgjobs.celery.broker import bus
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models.celery import CeleryBusMessage
 from django_pgjobs.store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus

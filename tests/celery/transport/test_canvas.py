@@ -9,11 +9,11 @@ from celery.exceptions import Ignore
 from django.db import connection
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.celery import CeleryChord
-from django_pgjobs.observability.jobs.redrives import advise_redrive
+from django_pgjobs.monitoring.jobs.redrives import advise_redrive
+from django_pgjobs.operations.actions.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.store.gates.hooks import declare_hooks
 from django_pgjobs.testing import run_jobs
 

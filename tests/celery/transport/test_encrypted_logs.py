@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.testing import run_jobs
 
 from . import tasks

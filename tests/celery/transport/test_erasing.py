@@ -16,13 +16,13 @@ from kombu import serialization
 from kombu.utils import json
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations import erasure
-from django_pgjobs.administration.operations.cancellations import cancel_with_cause
-from django_pgjobs.administration.privacy.erased_tasks import task_outline
-from django_pgjobs.administration.privacy.erasure_search import Search
 from django_pgjobs.celery import ResultBackend
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions import erasure
+from django_pgjobs.operations.actions.cancellations import cancel_with_cause
+from django_pgjobs.operations.privacy.erased_tasks import task_outline
+from django_pgjobs.operations.privacy.erasure_search import Search
 from django_pgjobs.states import EndReason
 from django_pgjobs.store.administer import Cause
 from django_pgjobs.testing import advance, run_jobs

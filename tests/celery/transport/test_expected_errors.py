@@ -14,7 +14,7 @@ from django.db import connection
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import JobStatistic
-from django_pgjobs.observability.status.health_report import report_health
+from django_pgjobs.monitoring.status.health_report import report_health
 from django_pgjobs.states import EXPECTED_FINGERPRINT
 from django_pgjobs.store.monitoring.errors import list_dead_jobs
 from django_pgjobs.testing import run_jobs

@@ -9,8 +9,8 @@ import pytest
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.status.health import read_health_data
+from django_pgjobs.monitoring.diagnosis import diagnose
+from django_pgjobs.monitoring.status.health import read_health_data
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.worker import Worker
 from tests import factories

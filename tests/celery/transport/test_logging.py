@@ -22,7 +22,7 @@ django.setup()
 from django_pgjobs.celery.running.lifecycle import CeleryExtension
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.terminal import log_to_stderr
+from django_pgjobs.utils.terminal import log_to_stderr
 from django_pgjobs.worker.run.log_capture import LogCapture
 
 

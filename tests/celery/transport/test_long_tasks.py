@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.observability.status.lateness import seems_hung
+from django_pgjobs.monitoring.status.lateness import seems_hung
 from django_pgjobs.store.monitoring.stuck import LongRun
 from tests.celery.transport import tasks
 

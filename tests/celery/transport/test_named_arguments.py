@@ -8,10 +8,10 @@ import pytest
 from celery import Celery
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.administration.operations.erasure import Person, preview
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations.actions.erasure import Person, preview
 from tests.admin.conftest import url
 
 pytestmark = pytest.mark.django_db

@@ -9,13 +9,13 @@ from celery import signals
 from celery.exceptions import WorkerLostError
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.forecasts import was_interrupted
 from django_pgjobs.celery.moving.periodic_tasks import _find_job
-from django_pgjobs.definitions.attempts.context import running_job
 from django_pgjobs.exceptions import OperationError
+from django_pgjobs.handler.context import running_job
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.status.job_problems import renamed_job_advice
+from django_pgjobs.monitoring.diagnosis import diagnose
+from django_pgjobs.monitoring.status.job_problems import renamed_job_advice
+from django_pgjobs.operations.actions.forecasts import was_interrupted
 from django_pgjobs.testing import advance, run_jobs
 
 from . import tasks

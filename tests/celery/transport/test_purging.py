@@ -11,11 +11,11 @@ from celery.exceptions import ChordError
 from django.core.management import call_command
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.forecasts import CHORD_LOST, forecast_redrive
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.celery import CeleryChord
+from django_pgjobs.operations.actions.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.testing import run_jobs
 from tests.celery.transport.personal_data import EMAIL, tables_with, waiting, wire
 from tests.celery.transport.roles import acting_as

@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 from celery import Celery
 
-from django_pgjobs.administration.privacy.erased_tasks import SETTLE
 from django_pgjobs.celery.running.lifecycle import CeleryExtension, install
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.operations.privacy.erased_tasks import SETTLE
 from django_pgjobs.worker.options import connections_needed
 from tests.fixtures.workers import PATIENCE
 from tests.worker.registries import options

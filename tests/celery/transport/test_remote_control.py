@@ -9,7 +9,7 @@ import pytest
 from django.db import transaction
 from kombu.common import Broadcast
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import JobAttempt
 from django_pgjobs.models.celery import CeleryBusMessage
 from tests import factories

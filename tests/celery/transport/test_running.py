@@ -14,12 +14,12 @@ from django.db.models.functions import Now
 from kombu.exceptions import ContentDisallowed, DecodeError
 
 from django_pgjobs import operations
-from django_pgjobs.administration.privacy.erased_tasks import SETTLE
 from django_pgjobs.celery.running.definitions import build_definition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, UnknownJob
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.celery import CeleryRevocation
+from django_pgjobs.operations.privacy.erased_tasks import SETTLE
 from django_pgjobs.store.gates.hooks import declare_hooks
 from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, run_jobs
 

@@ -6,7 +6,7 @@ import pytest
 from celery import Celery
 
 from django_pgjobs.celery.running.definitions import register
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.testing import run_jobs
 from tests.management.calls import run

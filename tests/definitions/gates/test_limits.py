@@ -10,7 +10,7 @@ from uuid import UUID
 
 import pytest
 
-from django_pgjobs.definitions.arguments.payloads import encode_payload
+from django_pgjobs.arguments.payloads import encode_payload
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
 from django_pgjobs.definitions.gates.limits import Limit

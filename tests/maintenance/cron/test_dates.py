@@ -7,12 +7,12 @@ from datetime import UTC, date, datetime
 import pytest
 
 from django_pgjobs import ScheduleOptions, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.exceptions import InvalidSchedule
 from django_pgjobs.maintenance.cron.overdue_schedules import ScheduleWatch
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.schedules import list_late_schedules
 from tests import factories
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, MINUTE, hourly, slots

@@ -7,12 +7,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from django_pgjobs import ScheduleOptions, preview_schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidSchedule
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.operations import put_schedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, hourly, slots
 
 

@@ -7,11 +7,11 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext, Limit, ScheduleOptions, operations, schedule
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.models import Limit as LimitRow
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import reschedule_jobs
 from django_pgjobs.store.claim import count_limited_jobs

@@ -7,11 +7,11 @@ from datetime import datetime
 import pytest
 
 from django_pgjobs import Backoff, Retry
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import reschedule_jobs
 from django_pgjobs.testing import advance, run_jobs

@@ -7,11 +7,11 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, Breaker, CompletedJob, JobAttempt
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.filters import UnfinishedFilter
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.breakers import (
     BreakerChange,
@@ -189,8 +189,8 @@ def test_blocked_jobs_can_be_cancelled(connection, opened):
     job, other = factories.pending_jobs(2)
     begin(connection)
 
-    assert operations.cancel(None, [job.id]).cancelled == [job.id]
-    found = operations.cancel_matching(None, UnfinishedFilter(status="blocked"))
+    assert actions.cancel(None, [job.id]).cancelled == [job.id]
+    found = actions.cancel_matching(None, UnfinishedFilter(status="blocked"))
     assert found.cancelled == [other.id]
 
 
@@ -208,7 +208,7 @@ def test_blocked_jobs_expire(connection, opened):
 def test_a_job_that_is_redriven_waits_like_the_others(connection, opened):
     job = factories.dead_job()
 
-    operations.redrive(None, [job.id])
+    actions.redrive(None, [job.id])
 
     assert begin(connection) == []
     assert statuses() == [("blocked", 0, 3)]
@@ -403,7 +403,7 @@ def declared(connection):
 
 
 def test_a_manually_opened_breaker_stays_open_until_closed_manually(connection, declared):
-    operations.open_breaker(None, "hand", reason="The bank told us to stop.")
+    actions.open_breaker(None, "hand", reason="The bank told us to stop.")
     factories.pending_job(job_name="tests.breaking.pay")
 
     assert begin(connection) == []
@@ -412,13 +412,13 @@ def test_a_manually_opened_breaker_stays_open_until_closed_manually(connection, 
     known = Breaker.objects.get(name="hand")
     assert (known.state, known.retry_at) == ("open", None)
     assert "The bank told us to stop." in known.reason
-    operations.close_breaker(None, "hand")
+    actions.close_breaker(None, "hand")
     keep(connection)
     assert len(begin(connection)) == 1
 
 
 def test_an_unknown_breaker_is_an_error(connection):
-    for action in (operations.open_breaker, operations.close_breaker):
+    for action in (actions.open_breaker, actions.close_breaker):
         with pytest.raises(OperationError, match="nobody"):
             action(None, "nobody")
 

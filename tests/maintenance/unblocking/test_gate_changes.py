@@ -9,12 +9,12 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import Limit, enqueue_batch, enqueue_many, models
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.maintenance.unblocking import gate_changes
 from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.internal import GateChange
+from django_pgjobs.operations import actions
 from django_pgjobs.producer.gates.dependents import unblock_dependents
 from tests.app.jobs import noop
 from tests.sql.statements import FILES
@@ -81,7 +81,7 @@ def test_it_does_not_look_at_jobs_that_only_wait(connection, watch, monkeypatch)
         lambda connection, gates: looked_at.extend(gates) or unblock(connection, gates),
     )
 
-    operations.cancel(None, [parents[-1].id])
+    actions.cancel(None, [parents[-1].id])
     watch()
 
     assert set(looked_at) == {f"job {parents[-1].id}"}
@@ -133,7 +133,7 @@ def test_one_check_cancels_a_long_chain(connection, worker):
     assert CompletedJob.objects.filter(status="cancelled").count() == 50
     assert f"job {chain[-2].id} " in CompletedJob.objects.get(pk=chain[-1].id).error_message
     assert (pending(), undecided.status) == ([cleanup.id], "blocked")
-    assert len(operations.redrive(None, [chain[0].id]).dependents) == 50
+    assert len(actions.redrive(None, [chain[0].id]).dependents) == 50
 
 
 @pytest.mark.parametrize("commits", [True, False])

@@ -10,8 +10,8 @@ from datetime import timedelta
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.administration.bulk.work import work_on
 from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob
+from django_pgjobs.operations.bulk.work import work_on
 from tests import factories
 from tests.management.output_lines import run
 
@@ -75,7 +75,7 @@ def test_finished_batches_are_reported_after_ctrl_c(monkeypatch):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(
-        "django_pgjobs.administration.operations.selection.throttled.__kwdefaults__",
+        "django_pgjobs.operations.actions.selection.throttled.__kwdefaults__",
         {"clock": lambda: 0.0, "wait": give_up},
     )
     out = io.StringIO()

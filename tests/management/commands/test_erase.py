@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 from django.core.management import CommandError
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase
 from tests.app.jobs import collect

@@ -9,7 +9,7 @@ import pytest
 from django.core.mail import EmailMessage
 from django.core.management import CommandError
 
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.mail import EmailBackend
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs

@@ -8,7 +8,7 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import enqueue_batch
-from django_pgjobs.administration.operations import forecasts
+from django_pgjobs.operations.actions import forecasts
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.management.output_lines import run

@@ -9,11 +9,11 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import connection, transaction
 
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_schedules, check_stored_schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import put_schedule
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.policies import NEVER
 from tests import factories
 from tests.app.jobs import add
@@ -188,7 +188,7 @@ def test_actions_require_schedule_names(tell):
 
 
 def test_declared_schedules_are_compared_and_synchronized(tell, monkeypatch):
-    from tests.administration.schedule_code import code
+    from tests.operations.schedule_code import code
 
     monkeypatch.setattr(registry, "_schedules", code(daily={})._schedules)
 
@@ -202,7 +202,7 @@ def test_declared_schedules_are_compared_and_synchronized(tell, monkeypatch):
 
 @pytest.mark.slow
 def test_maintenance_warns_about_unsynchronized_schedules(tell, monkeypatch, caplog):
-    from tests.administration.schedule_code import code
+    from tests.operations.schedule_code import code
 
     synchronize(code(weekly={}, old={}))
     declared = code(daily={}, weekly={"cron": "0 6 * * 1"})

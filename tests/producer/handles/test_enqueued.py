@@ -14,9 +14,9 @@ from django.db import connection, connections, transaction
 from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import EnqueuedJob, aget_job, enqueue_batch, get_job, get_jobs
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.operations import actions
 from django_pgjobs.producer.handles import job_states
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
@@ -93,7 +93,7 @@ def test_a_redrive_clears_the_final_state_and_the_error():
     run_jobs()
     assert state_of(job) == ("cancelled", True, None, "Not needed.")
 
-    operations.redrive(None, [job.id])
+    actions.redrive(None, [job.id])
 
     assert state_of(job) == ("pending", False, None, None)
 

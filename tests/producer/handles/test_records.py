@@ -11,7 +11,7 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import EnqueuedJob, Job, JobContext, JobRequest, get_job
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import EncryptionKeyMissing, JobNotFound, UndecodablePayload
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import enqueue_old_version, run_jobs

@@ -8,7 +8,7 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import ResultNotStored
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep

@@ -9,13 +9,13 @@ import pytest
 from django.db import connection
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many, get_job, operations
-from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.models.internal import BatchOutcome
+from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.gates.batches import keep_members
 from django_pgjobs.store.gates.dependencies import keep_parents
 from django_pgjobs.store.keys import prune_keys

@@ -8,11 +8,11 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs import Limit, enqueue_batch, enqueue_many
-from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted, TooManyJobs
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob, Quota
+from django_pgjobs.operations import actions
 from django_pgjobs.producer.keys import replacement
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, enqueued, run_jobs
@@ -96,9 +96,9 @@ class TestReplace:
 
     def test_it_finds_a_dependent_job_after_a_redrive(self, connection, pay):
         first = pay.using(after=noop.enqueue()).enqueue(7, 3000)
-        operations.cancel(None, [first.id])
+        actions.cancel(None, [first.id])
         GatePruner().run_once(connection, batch_size=10)
-        operations.redrive(None, [first.id])
+        actions.redrive(None, [first.id])
 
         assert pay.using(replace=True).enqueue(7, 3100).id == first.id
 

@@ -72,7 +72,7 @@ class TestTimes:
     @pytest.mark.parametrize(("follows_clock", "ends"), [(False, (MANY, 0)), (True, (LIMIT, 1))])
     def test_a_schedule_may_stay_equally_late(self, declare, monkeypatch, follows_clock, ends):
         # With this tolerance, every time is equally late, however slow the machine is.
-        monkeypatch.setattr("django_pgjobs.definitions.attempts.reruns._CLOCK_SKEW", 10**6)
+        monkeypatch.setattr("django_pgjobs.handler.reruns._CLOCK_SKEW", 10**6)
         first = timezone.now() - timedelta(hours=1)
         runs = count(1)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import JobContext, enqueue_batch, get_job
-from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.monitoring import diagnose
+from django_pgjobs.operations.actions import forecasts
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.app.jobs import noop

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
-from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.observability.diagnosis import diagnose_row
+from django_pgjobs.monitoring.diagnosis import diagnose_row
+from django_pgjobs.operations.actions import forecasts
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.producer.attempts import running

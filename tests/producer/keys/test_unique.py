@@ -12,10 +12,10 @@ from django.db import connection as django
 from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
-from django_pgjobs.administration.operations import cancel
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions import cancel
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.store.children import request_cancellation
 from django_pgjobs.testing import advance, make_job, run_jobs

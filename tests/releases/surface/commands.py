@@ -47,10 +47,10 @@ EXAMPLES = {
 
 #: Commands that need Celery, several databases or a copy, and the dataclass that they print.
 DATACLASSES = {
-    "pgjobs_adopt_copy": ("", "administration.copies.Adoption"),
+    "pgjobs_adopt_copy": ("", "operations.copies.Adoption"),
     "pgjobs_celery_report": ("tasks[].", "celery.moving.differences.TaskReport"),
     "pgjobs_import_beat": ("[].", "celery.moving.periodic_tasks.ImportedTask"),
-    "pgjobs_move_tenant": ("", "administration.operations.tenant_moves.Moved"),
+    "pgjobs_move_tenant": ("", "operations.actions.tenant_moves.Moved"),
 }
 
 

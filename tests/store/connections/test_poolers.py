@@ -20,7 +20,7 @@ from django_pgjobs.worker.listener import Listener
 from tests import factories
 from tests.fixtures.pgbouncer import Balancer, session_state
 from tests.fixtures.workers import wait_until
-from tests.observability.findings import output_of
+from tests.monitoring.findings import output_of
 
 pytestmark = pytest.mark.slow
 

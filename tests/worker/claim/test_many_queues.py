@@ -9,10 +9,10 @@ from django.urls import reverse
 
 from django_pgjobs import monitoring
 from django_pgjobs.maintenance.stager import Stager
-from django_pgjobs.observability.samples import read_samples
+from django_pgjobs.monitoring.samples import read_samples
 from django_pgjobs.worker.claim.poller import Poller
 from django_pgjobs.worker.claim.queue_order import QueueOrder
-from tests.observability.backlogs import add_worker
+from tests.monitoring.backlogs import add_worker
 
 QUEUES = [f"q{number:04}" for number in range(1_005)]
 LAST = QUEUES[-1]

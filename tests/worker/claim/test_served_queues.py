@@ -16,13 +16,13 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
-from django_pgjobs.observability.status.health import read_health_data
+from django_pgjobs.monitoring.status.health import read_health_data
 from django_pgjobs.worker.claim.served_queues import choose_queues
 from django_pgjobs.worker.options import parse_queues
 from django_pgjobs.worker.worker import Worker
 from tests import factories
 from tests.fixtures.workers import PATIENCE, wait_until
-from tests.observability.backlogs import ago
+from tests.monitoring.backlogs import ago
 from tests.worker.options import worker_options
 
 

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.definitions.arguments.files import FILE_MARK
-from django_pgjobs.definitions.attempts.context import captured_log
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.files import FILE_MARK
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.handler.context import captured_log
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.finish import EndedJob, RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.worker.finish.reports import ReportThread

@@ -10,10 +10,10 @@ import pytest
 from django.db import Error, connections
 from django.db.backends.signals import connection_created
 
+from django_pgjobs.arguments.payloads import not_stored_reason
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.arguments.payloads import not_stored_reason
-from django_pgjobs.definitions.attempts.output import Section
 from django_pgjobs.definitions.retries import is_retryable
+from django_pgjobs.handler.output import Section
 from django_pgjobs.management.preflight import wait_for_schema
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome

@@ -8,9 +8,9 @@ import pytest
 from psycopg import errors
 
 from django_pgjobs import enqueue_batch, operations, signals
-from django_pgjobs.definitions.arguments.payloads import not_stored_reason
-from django_pgjobs.definitions.attempts.output import START, Output
+from django_pgjobs.arguments.payloads import not_stored_reason
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.handler.output import START, Output
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EXPECTED_FINGERPRINT, Outcome
 from django_pgjobs.store.connections.sessions import Session

@@ -12,12 +12,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.operations.workers import drain_worker
-from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.context import StopReason
-from django_pgjobs.definitions.attempts.inspections import read_inspection
+from django_pgjobs.definitions.privacy.encryption import new_key
+from django_pgjobs.handler.context import StopReason
+from django_pgjobs.handler.inspections import read_inspection
 from django_pgjobs.models import ActiveJob, JobWorker
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.actions.workers import drain_worker
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.hung_jobs import request_inspection
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
@@ -157,7 +157,7 @@ def test_a_lease_is_renewed_only_while_progress_moves(heartbeat, attempt, connec
 
 
 def test_the_second_check_learns_of_a_cancellation(heartbeat, attempt, unwanted):
-    operations.cancel(None, [attempt.job.id], reason="enough")
+    actions.cancel(None, [attempt.job.id], reason="enough")
 
     heartbeat.check()
     assert not attempt.context.is_cancelled
@@ -242,7 +242,7 @@ def test_handlers_are_interrupted_one_lease_after_the_last_beat(
 
 
 def test_a_force_stop_is_told_from_a_lost_lease(heartbeat, attempt, unwanted):
-    operations.force_stop(None, attempt.job.id)
+    actions.force_stop(None, attempt.job.id)
 
     heartbeat.beat()
 
@@ -303,7 +303,7 @@ def test_a_cancellation_is_noticed_between_beats(heartbeat, attempt):
     heartbeat._beat_at = math.inf
     heartbeat._stopping.set()
     heartbeat.check()
-    operations.cancel(None, [attempt.job.id])
+    actions.cancel(None, [attempt.job.id])
 
     heartbeat.take_step()
 
@@ -311,7 +311,7 @@ def test_a_cancellation_is_noticed_between_beats(heartbeat, attempt):
 
 
 def test_a_finished_attempt_is_not_interrupted(heartbeat, attempt, unwanted):
-    operations.cancel(None, [attempt.job.id])
+    actions.cancel(None, [attempt.job.id])
     attempt.submit()
 
     heartbeat.beat()

@@ -11,11 +11,11 @@ import pytest
 
 import django_pgjobs
 from django_pgjobs import RetryBudget
-from django_pgjobs.administration.operations import close_breaker, open_breaker
-from django_pgjobs.administration.operations.breakers import probe_breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker
+from django_pgjobs.operations.actions import close_breaker, open_breaker
+from django_pgjobs.operations.actions.breakers import probe_breaker
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import RecordedSuccess, Success

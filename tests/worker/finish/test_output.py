@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from threading import Event
 
-from django_pgjobs.definitions.attempts.output import START, Output, Section
+from django_pgjobs.handler.output import START, Output, Section
 from django_pgjobs.worker.finish.output import OutputWriter
 from tests.factories import WORKER, running_job
 from tests.fixtures.workers import PATIENCE

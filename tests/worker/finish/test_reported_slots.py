@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import JobWorker
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from tests.factories import pending_jobs
-from tests.observability.backlogs import ago, problems_of
+from tests.monitoring.backlogs import ago, problems_of
 from tests.worker.stepped import options_of, stepped_worker
 from tests.worker.turns import registry_of
 

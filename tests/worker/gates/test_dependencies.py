@@ -9,12 +9,12 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many
-from django_pgjobs.administration import operations
-from django_pgjobs.definitions.attempts.context import load_parents
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
+from django_pgjobs.handler.context import load_parents
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
+from django_pgjobs.operations import actions
 from django_pgjobs.producer.gates.after_commit import unblock_after_commit
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.maintenance.upkeep import read_clock
@@ -169,7 +169,7 @@ class TestAfter:
         first = noop.enqueue()
         child = noop.using(after=first).enqueue()
 
-        operations.cancel(None, [first.id])
+        actions.cancel(None, [first.id])
         sweep(connection)
 
         assert fate(child)[0] == "cancelled"
@@ -288,7 +288,7 @@ class TestRetention:
             die(worker, job)
 
         forget(parent)
-        operations.redrive(None, [child.id, other.id])
+        actions.redrive(None, [child.id, other.id])
         sweep(worker.connection)
 
         assert ids(worker.begin()) == ([child.id, other.id] if ends is Turns.end else [child.id])
@@ -302,8 +302,8 @@ class TestRetention:
         (callback,) = worker.begin()
         die(worker, callback)
 
-        operations.purge(None, ids(members)) if by_row else forget(*members)
-        operations.redrive(None, [callback.id])
+        actions.purge(None, ids(members)) if by_row else forget(*members)
+        actions.redrive(None, [callback.id])
 
         assert ids(worker.begin()) == [callback.id]
         assert [parent.result for parent in load_parents(callback.id)] == [5, 5]
@@ -521,7 +521,7 @@ class TestBatches:
         batch = enqueue_batch(self.prepare(1), **self.callbacks())
         (member,) = ActiveJob.objects.filter(batch_id=batch.id)
 
-        operations.cancel(None, [member.pk])
+        actions.cancel(None, [member.pk])
         sweep(connection)
 
         assert self.tags(worker.drain()) == {"failure", "always"}
@@ -569,7 +569,7 @@ class TestPurge:
         first, second = worker.begin()
         ends(worker, first)
 
-        operations.purge(None, [first.id])
+        actions.purge(None, [first.id])
         alert = noop.using(after_failed=batch).enqueue()
         worker.end(second)
 
@@ -581,7 +581,7 @@ class TestPurge:
         parent = noop.enqueue()
         child = noop.using(after_ended=parent).enqueue()
 
-        operations.purge(None, [parent.id])
+        actions.purge(None, [parent.id])
 
         assert [one.status for one in load_parents(child.id)] == ["cancelled"]
 
@@ -593,7 +593,7 @@ class TestRedrive:
         third = noop.using(after=second).enqueue()
         die(worker, *worker.begin())
 
-        done = operations.redrive(None, [first.id])
+        done = actions.redrive(None, [first.id])
 
         assert (done.redriven, done.dependents) == ([first.id], [second.id, third.id])
         assert ids(worker.drain()) == [first.id, second.id, third.id]
@@ -604,7 +604,7 @@ class TestRedrive:
         die(worker, first)
         worker.end(second)
 
-        done = operations.redrive(None, [first.id])
+        done = actions.redrive(None, [first.id])
 
         assert len(done.dependents) == 1
         assert ids(worker.drain()) == [first.id, *done.dependents]
@@ -612,10 +612,10 @@ class TestRedrive:
     def test_a_manually_cancelled_dependent_stays_cancelled(self, worker):
         first = noop.enqueue()
         second = noop.using(after=first).enqueue()
-        operations.cancel(None, [second.id])
+        actions.cancel(None, [second.id])
         die(worker, *worker.begin())
 
-        assert operations.redrive(None, [first.id]).dependents == []
+        assert actions.redrive(None, [first.id]).dependents == []
         assert fate(second) == ("cancelled", "Cancelled by the system.")
 
     def test_the_redrive_of_a_job_that_was_rightly_not_run_does_not_run_it(self, worker):
@@ -623,7 +623,7 @@ class TestRedrive:
         second = noop.using(after=first).enqueue()
         die(worker, *worker.begin())
 
-        operations.redrive(None, [second.id])
+        actions.redrive(None, [second.id])
 
         assert worker.begin() == []
         assert fate(second) == ("cancelled", f"Not run, because job {first.id} did not succeed.")
@@ -635,7 +635,7 @@ class TestRedrive:
         die(worker, *worker.begin())
 
         with transaction.atomic():
-            operations.redrive(None, [first.id])
+            actions.redrive(None, [first.id])
             # The redrive is not committed: for all others the parent is dead.
             sweep(connection)
 
@@ -649,7 +649,7 @@ class TestRedrive:
         worker.end(*worker.begin())
         die(worker, *worker.begin())
 
-        operations.redrive(None, [second.id])
+        actions.redrive(None, [second.id])
 
         assert ids(worker.begin()) == [second.id]
 

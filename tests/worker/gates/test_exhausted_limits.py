@@ -14,12 +14,12 @@ from django.contrib.auth.models import Group
 from django.urls import reverse
 
 from django_pgjobs import Breaker, Limit, LimitExhausted
-from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.models.internal import LimitUse
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
+from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import find_work_left
 from django_pgjobs.store.finish import UnsuccessfulEnding
@@ -30,7 +30,7 @@ from django_pgjobs.worker.capacity import Capacity
 from django_pgjobs.worker.claim.chores import ExhaustedLimitChecker
 from tests import factories
 from tests.fixtures.workers import wait_until
-from tests.observability.backlogs import health_of
+from tests.monitoring.backlogs import health_of
 from tests.tiers import sample
 from tests.worker.finishing import split
 from tests.worker.turns import Turns, registry_of

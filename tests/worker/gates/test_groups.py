@@ -8,10 +8,10 @@ import pytest
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.administration import operations
-from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations import actions
+from django_pgjobs.operations.actions.rescheduling import reschedule
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
@@ -152,7 +152,7 @@ def test_a_cancelled_job_is_skipped(connection, worker):
     first, second, third = enqueue(), enqueue(), enqueue()
     begun = worker.begin()
 
-    operations.cancel(None, [second])
+    actions.cancel(None, [second])
 
     worker.end(*begun)
     assert ids(begun) == [first]
@@ -163,7 +163,7 @@ def test_when_the_next_job_is_cancelled_maintenance_unblocks_the_one_after(conne
     _, second, third = enqueue(), enqueue(), enqueue()
     begun = worker.begin()
     calls.complete(connection, *begun)
-    operations.cancel(None, [second])
+    actions.cancel(None, [second])
     assert worker.begin() == []
 
     GateKeeper().run_once(connection, batch_size=10)
@@ -176,7 +176,7 @@ def test_a_redriven_job_goes_to_the_end_of_its_group(connection, worker):
     worker.fail(*worker.begin(), may_retry=False)
     assert CompletedJob.objects.get().id == first
 
-    operations.redrive(None, [first])
+    actions.redrive(None, [first])
 
     assert ids(worker.drain()) == [second, first]
 
@@ -185,7 +185,7 @@ def test_a_redriven_job_loses_its_old_position(connection, worker):
     first, second = enqueue(), enqueue()
     calls.end(connection, *worker.begin(), worker=worker.name, may_retry=False)
 
-    operations.redrive(None, [first])
+    actions.redrive(None, [first])
 
     assert worker.begin() == []
     assert ids(worker.drain()) == [second, first]
@@ -203,7 +203,7 @@ def test_nothing_is_left_of_a_group_when_its_jobs_have_finished(connection, work
     enqueue(), enqueue()
     worker.drain()
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (0,)
-    operations.cancel(None, [enqueue()])
+    actions.cancel(None, [enqueue()])
 
     GatePruner().run_once(connection, batch_size=10)
 
@@ -211,7 +211,7 @@ def test_nothing_is_left_of_a_group_when_its_jobs_have_finished(connection, work
 
 
 def test_the_pruner_asks_for_another_turn_while_its_batches_are_full(connection):
-    operations.cancel(None, [enqueue() for _ in range(3)])
+    actions.cancel(None, [enqueue() for _ in range(3)])
 
     reports = [GatePruner().run_once(connection, batch_size=2) for _ in range(2)]
 

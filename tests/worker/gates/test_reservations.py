@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Limit, enqueue_many, models
-from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
 from django_pgjobs.models.internal import Reservation
+from django_pgjobs.operations import actions
 from django_pgjobs.testing import advance
 from tests.worker.turns import Turns
 
@@ -85,7 +85,7 @@ def test_a_closed_limit_does_not_keep_the_other_idle(connection, contest):
 
 
 def test_a_cancelled_job_reserves_nothing(connection, contest):
-    operations.cancel(None, [contest.urgent.id])
+    actions.cancel(None, [contest.urgent.id])
 
     GateKeeper(listen=False).run_once(connection, batch_size=10)
     GatePruner().run_once(connection, batch_size=10)
@@ -97,7 +97,7 @@ def test_a_cancelled_job_reserves_nothing(connection, contest):
 
 @pytest.mark.parametrize(("paused", "running"), [("both", ["a", "b"]), ("other", ["b"])])
 def test_nothing_stays_reserved_for_a_paused_job(contest, connection, paused, running):
-    operations.pause_job(None, paused)
+    actions.pause_job(None, paused)
     for job in [job for job in contest.running if job.job_name == "a"]:
         contest.running.remove(job)
         contest.worker.end(job)

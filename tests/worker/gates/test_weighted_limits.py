@@ -6,7 +6,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs import Limit
-from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
 from django_pgjobs.store.claim import find_work_left
 from django_pgjobs.store.gates.admission import GateRequest, admit_by_limits

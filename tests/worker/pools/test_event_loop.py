@@ -17,9 +17,9 @@ from django.db import connection, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Cancel, Retry, signals
-from django_pgjobs.definitions.arguments.payloads import encode_not_stored
-from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
-from django_pgjobs.definitions.attempts.timeouts import TimeoutExtension
+from django_pgjobs.arguments.payloads import encode_not_stored
+from django_pgjobs.handler.context import keep_partial_work, mark_cancelled
+from django_pgjobs.handler.timeouts import TimeoutExtension
 from django_pgjobs.states import Outcome
 from tests.fixtures.workers import wait_until
 from tests.worker.event_loop import PATIENCE, claimed, make_loop

@@ -11,10 +11,10 @@ from django.urls import get_urlconf, set_urlconf
 from django.utils import timezone, translation
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts import decimals
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.utils import decimals
 from django_pgjobs.worker.attempts import Attempt
 from tests.worker.event_loop import claimed
 from tests.worker.running import run_attempt

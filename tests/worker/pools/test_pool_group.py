@@ -17,10 +17,10 @@ from django.utils.decorators import sync_and_async_middleware
 
 from django_pgjobs import Cancel, Snooze, signals
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.worker.capacity import SPARE, PoolLoad
 from django_pgjobs.worker.pools import factory, stuck_handlers
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.pool import PoolGroup
 from django_pgjobs.worker.pools.threads import ThreadPool

@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import mark_cancelled, reported_progress
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.handler.context import mark_cancelled, reported_progress
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.processes import ProcessPool

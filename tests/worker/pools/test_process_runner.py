@@ -13,13 +13,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import (
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.handler.context import (
     StopReason,
     mark_cancelled,
     reported_progress,
     tell_to_stop,
 )
-from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.worker.pools.messages import TimeLimits

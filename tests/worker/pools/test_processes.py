@@ -9,7 +9,7 @@ from queue import SimpleQueue
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from tests.acceptance.jobs import gated_apart, grow, leave_alarm, outlive_alarm

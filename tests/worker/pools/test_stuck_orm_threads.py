@@ -13,7 +13,7 @@ from django.db import connection
 from django.dispatch import Signal
 
 from django_pgjobs import signals
-from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import orm_threads

@@ -9,9 +9,9 @@ from django.contrib.auth.models import Group
 from django.db import connections, transaction
 
 from django_pgjobs import JobContext, Retry, signals
-from django_pgjobs.definitions.arguments.removal import clean_arguments_of
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import THREADS
+from django_pgjobs.definitions.privacy.removal import clean_arguments_of
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob

@@ -9,11 +9,11 @@ from asgiref.sync import async_to_sync
 from django.contrib.auth.models import Group
 from django.db import transaction
 
-from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import InvalidPayload, LeaseLost
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import CompletedJob, JobCursor
+from django_pgjobs.operations import actions
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.cursors import save_cursor, take_cursor
 from django_pgjobs.store.maintenance.partitions import create_partition
@@ -121,7 +121,7 @@ def test_a_redriven_job_resumes_from_its_cursor(connection, worker):
     worker.fail(begun, outcome=Outcome.FAILED, may_retry=False)
     GatePruner().run_once(connection, batch_size=10)
 
-    operations.redrive(None, [job.id])
+    actions.redrive(None, [job.id])
 
     assert begin(worker)[1].cursor == 1
 

@@ -8,9 +8,9 @@ from decimal import ROUND_DOWN, ROUND_HALF_UP, Decimal
 import pytest
 
 from django_pgjobs import get_job
-from django_pgjobs.definitions.attempts import decimals
 from django_pgjobs.definitions.discovery import import_job_modules
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils import decimals
 
 pytestmark = pytest.mark.django_db
 

@@ -15,7 +15,7 @@ from django.db import connections, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Backoff, Cancel, JobContext, Retry, Snooze, signals
-from django_pgjobs.definitions.arguments.payloads import (
+from django_pgjobs.arguments.payloads import (
     decode_value,
     encode_not_stored,
     not_stored_reason,

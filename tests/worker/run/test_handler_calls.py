@@ -14,9 +14,9 @@ from asgiref.sync import async_to_sync
 from django.utils.translation import get_language
 
 from django_pgjobs import Cancel, Retry, Snooze, keep_partial_work, signals
-from django_pgjobs.definitions.attempts.context import StopReason, running_job
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.handler.context import StopReason, running_job
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.execution import AsyncExecution

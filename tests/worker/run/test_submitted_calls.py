@@ -11,7 +11,7 @@ import pytest
 from django.utils import translation
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import running_job
+from django_pgjobs.handler.context import running_job
 from django_pgjobs.schema.job_meta import parse_meta
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop

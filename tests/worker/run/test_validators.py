@@ -13,11 +13,11 @@ from django.core.management import call_command
 from django.urls import reverse
 
 from django_pgjobs import aget_job, get_job, operations
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import VIEW_ALL, client_of, url
-from tests.observability.backlogs import health_of, problems_of, site
+from tests.monitoring.backlogs import health_of, problems_of, site
 from tests.worker.event_loop import PATIENCE, make_loop
 
 __all__ = ["client_of", "make_loop", "site"]

@@ -1,6 +1,6 @@
 -- What a job's steps show about its retries, and about what a redrive would do.
 
--- is_retrying_step(job): whether a row of jobs_active waits for the next try of a step, as in observability.jobs.steps.
+-- is_retrying_step(job): whether a row of jobs_active waits for the next try of a step, as in monitoring.jobs.steps.
 (@job.status = 'retryable' AND (
     SELECT true
     FROM pgjobs_steps AS retried

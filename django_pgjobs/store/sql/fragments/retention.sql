@@ -78,7 +78,7 @@ FOR UPDATE SKIP LOCKED
     LIMIT @most
 )
 
--- mentions(value): whether a value matches the `text` to erase. See administration/privacy/texts.py.
+-- mentions(value): whether a value matches the `text` to erase. See operations/privacy/texts.py.
 (@value ~* %(text)s::text)
 
 -- json_mentions(value): the same for the values and keys in jsonb. The first condition only saves time.

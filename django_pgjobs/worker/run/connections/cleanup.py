@@ -38,7 +38,7 @@ from django.db.backends.signals import connection_created
 from psycopg.pq import TransactionStatus
 
 from ....conf import get_shards
-from ....definitions.attempts.context import JobContext, running_job
+from ....handler.context import JobContext, running_job
 from ....store.connections.execute_wrappers import with_last_edit
 from ....store.connections.placeholders import NumberedCursor
 from ....store.outages import is_unavailable

@@ -18,7 +18,7 @@ from django.core.signals import request_started
 from django.db import Error
 from django.dispatch import receiver
 
-from ....definitions.attempts.context import running_job
+from ....handler.context import running_job
 from ....store.outages import is_unavailable
 from .reuse import changes_session_state
 

@@ -29,7 +29,7 @@ from psycopg.pq import ExecStatus, TransactionStatus
 
 from ....adapters.psycopg import REUSE, move_to_new_connection
 from ....conf import get_settings, get_shards
-from ....definitions.attempts.timeouts import monotonic
+from ....handler.timeouts import monotonic
 from ....store.connections.inherited import track
 from ....store.connections.sessions import CONNECT_TIMEOUT
 from ....store.monitoring.server import can_reset_session

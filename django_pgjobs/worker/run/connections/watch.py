@@ -32,7 +32,7 @@ from psycopg.pq import TransactionStatus
 
 from ....adapters.psycopg import with_response_timeout
 from ....conf import get_shards
-from ....definitions.attempts.context import running_job
+from ....handler.context import running_job
 from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
 from ....store.connections.poolers import is_behind_pooler, is_direct
 from ....store.connections.sessions import SessionOptions, connect_separately

@@ -9,7 +9,7 @@ One bad job, or an outage of a service, can fail the whole call. To find out whi
 3. Otherwise the service may be down, so the other jobs are retried together.
 
 An *ending* is the record of an unsuccessful attempt, and carries the job's ``Split``. See also
-``definitions/attempts/chunk_splits.py``.
+``handler/chunk_splits.py``.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from datetime import timedelta
 from random import Random
 from typing import Final
 
-from ....definitions.attempts.chunk_splits import Split, Verdict, halve, read_split, take_samples
-from ....definitions.attempts.chunks import ChunkedJob
-from ....definitions.attempts.context import is_final_error
-from ....definitions.attempts.free_retries import UNSAMPLED, minimum_retry_delay, next_free_retry
 from ....definitions.retries import backoff_bounds, longest_backoff
+from ....handler.chunk_splits import Split, Verdict, halve, read_split, take_samples
+from ....handler.chunks import ChunkedJob
+from ....handler.context import is_final_error
+from ....handler.free_retries import UNSAMPLED, minimum_retry_delay, next_free_retry
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.execute import JobId

@@ -15,7 +15,7 @@ from math import ceil
 from typing import Final
 
 from ....conf import get_settings
-from ....definitions.attempts.errors import MAX_MESSAGE, storable
+from ....handler.errors import MAX_MESSAGE, storable
 from ....schema.job_meta import OUTAGES, read_meta_entry
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding

@@ -26,19 +26,19 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
-from ....definitions.arguments.payloads import encode_not_stored
-from ....definitions.arguments.removal import clean_arguments
-from ....definitions.attempts.chunks import ChunkedJob, Completion
-from ....definitions.attempts.context import (
+from ....arguments.payloads import encode_not_stored
+from ....definitions.pools import CHILD_POOLS
+from ....definitions.privacy.removal import clean_arguments
+from ....handler.chunks import ChunkedJob, Completion
+from ....handler.context import (
     StopReason,
     encrypts_values,
     has_seen_stop,
     log_to_store,
 )
-from ....definitions.attempts.encryption import RESULT
-from ....definitions.attempts.errors import error_message_text
-from ....definitions.attempts.typed_results import encode_returned
-from ....definitions.pools import CHILD_POOLS
+from ....handler.encryption import RESULT
+from ....handler.errors import error_message_text
+from ....handler.typed_results import encode_returned
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.finish import AttemptOutcome, Success, UnsuccessfulEnding

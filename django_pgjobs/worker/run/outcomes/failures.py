@@ -19,25 +19,8 @@ from datetime import timedelta
 from inspect import unwrap
 from typing import Any, Final
 
+from ....arguments.codec import Typed
 from ....conf import LONGEST_DURATION, get_settings
-from ....definitions.arguments.codec import Typed
-from ....definitions.attempts.context import is_final_error, log_to_store
-from ....definitions.attempts.errors import (
-    MAX_MESSAGE,
-    MAX_TRACEBACK,
-    class_path,
-    error_chain,
-    error_message_text,
-    fingerprint_error,
-    fingerprint_refusal,
-    format_traceback,
-    storable,
-)
-from ....definitions.attempts.faults import extended_attempts, find_fault
-from ....definitions.attempts.free_retries import UNBUILT, minimum_retry_delay, next_free_retry
-from ....definitions.attempts.refusals import describe_unbuilt, with_restart_advice
-from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_stop_signal
-from ....definitions.attempts.stderr import message_without_arguments, with_stderr
 from ....definitions.definition import JobDefinition
 from ....definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
 from ....definitions.pools import ASYNC
@@ -58,6 +41,23 @@ from ....exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
+from ....handler.context import is_final_error, log_to_store
+from ....handler.errors import (
+    MAX_MESSAGE,
+    MAX_TRACEBACK,
+    class_path,
+    error_chain,
+    error_message_text,
+    fingerprint_error,
+    fingerprint_refusal,
+    format_traceback,
+    storable,
+)
+from ....handler.faults import extended_attempts, find_fault
+from ....handler.free_retries import UNBUILT, minimum_retry_delay, next_free_retry
+from ....handler.refusals import describe_unbuilt, with_restart_advice
+from ....handler.shutdowns import is_caused_by_shutdown, wait_for_stop_signal
+from ....handler.stderr import message_without_arguments, with_stderr
 from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, find_suspension
 from ....schema.gate_names import LIMIT
 from ....states import EXPIRED_FINGERPRINT, FAILURES, Outcome

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ....definitions.attempts.error_masks import (
+from ....handler.error_masks import (
     ErrorMask,
     find_mask,
     is_mask_prepared,
     loggable,
     prepare_mask,
 )
-from ....definitions.attempts.errors import MAX_MESSAGE, MAX_TRACEBACK
+from ....handler.errors import MAX_MESSAGE, MAX_TRACEBACK
 from ....store.finish import UnsuccessfulEnding
 from ...attempts import Attempt
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ....definitions.attempts.queued_mail import LONGEST_PAUSE, mail_to_store
+from ....handler.queued_mail import LONGEST_PAUSE, mail_to_store
 from ....outcomes import Retry
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding

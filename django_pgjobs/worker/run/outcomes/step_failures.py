@@ -5,7 +5,7 @@ from __future__ import annotations
 import traceback
 from types import TracebackType
 
-from ....definitions.attempts.errors import WORKER_FRAME_PATHS
+from ....handler.errors import WORKER_FRAME_PATHS
 from ....outcomes import find_suspension
 
 

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ....definitions.attempts.chunks import ChunkedJob
-from ....definitions.attempts.context import mark_final_error
-from ....definitions.steps.journal import Journal
+from ....handler.chunks import ChunkedJob
+from ....handler.context import mark_final_error
+from ....handler.steps.journal import Journal
 from ...attempts import Attempt
 
 _ROLLED_BACK: Final = "pgjobs_has_rolled_back"

@@ -15,10 +15,10 @@ from typing import Final
 
 from django.db import connections
 
-from ....definitions.attempts.denials import NoChildProcess, classify_denial
-from ....definitions.attempts.errors import MAX_MESSAGE, class_path, error_chain, storable
-from ....definitions.attempts.free_retries import SHUTDOWN, next_free_retry
 from ....exceptions import JobInterrupted, JobTimeout
+from ....handler.denials import NoChildProcess, classify_denial
+from ....handler.errors import MAX_MESSAGE, class_path, error_chain, storable
+from ....handler.free_retries import SHUTDOWN, next_free_retry
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding
 from ....store.outages import failed_to_connect, find_failed_connection, is_unavailable

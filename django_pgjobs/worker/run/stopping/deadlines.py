@@ -32,14 +32,14 @@ from types import FrameType
 from typing import Final, Protocol, Self
 
 from ....adapters.cpython import allow_tracing
-from ....definitions.attempts.timeouts import (
+from ....definitions.definition import JobDefinition
+from ....exceptions import JobTimeout
+from ....handler.timeouts import (
     NO_EXTENSION,
     TimeoutExtension,
     monotonic,
     uninterruptible,
 )
-from ....definitions.definition import JobDefinition
-from ....exceptions import JobTimeout
 from ...attempts import Attempt
 from ...process_changes import once, patch
 from ...project_code import is_our_code, is_project_code

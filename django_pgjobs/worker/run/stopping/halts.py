@@ -26,10 +26,10 @@ from typing import Any, Final, Self
 
 from ....adapters.cpython import allow_tracing
 from ....conf import get_settings
-from ....definitions.attempts.context import JobContext, running_job
-from ....definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
-from ....definitions.steps.branches import call_wrapper
-from ....definitions.steps.records import bind_to_step
+from ....handler.context import JobContext, running_job
+from ....handler.steps.branches import call_wrapper
+from ....handler.steps.records import bind_to_step
+from ....handler.timeouts import has_timed_out, monotonic, uninterruptible
 from ...frames import Frame, frames_of_thread
 from ...watchdog import VitalThread, run_in_thread
 from .interrupts import Interrupt, may_raise_in

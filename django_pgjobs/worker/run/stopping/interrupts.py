@@ -49,7 +49,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 
 from ....adapters.cpython import raise_in_thread
-from ....definitions.attempts.timeouts import (
+from ....handler.timeouts import (
     MAY_INTERRUPT,
     interruptible,
     monotonic,

@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from time import sleep
 from typing import Any, Final
 
-from ....definitions.attempts.context import JobContext
+from ....handler.context import JobContext
 from ...watchdog import run_in_thread
 from ..connections.cleanup import end_database_work
 from ..executors import cancel_queued_calls_if_timed_out

@@ -14,7 +14,7 @@ from typing import Final
 import psycopg
 
 from ....conf import get_settings
-from ....definitions.attempts.timeouts import monotonic
+from ....handler.timeouts import monotonic
 from ...frames import Frame
 from ...project_code import is_project_code
 from .safe_points import is_recursing, is_sleeping

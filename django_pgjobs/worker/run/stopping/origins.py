@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
-from ....definitions.attempts.context import JobContext, running_job
 from ....exceptions import LeaseLost
+from ....handler.context import JobContext, running_job
 
 
 @dataclass(slots=True)

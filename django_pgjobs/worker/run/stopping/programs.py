@@ -33,10 +33,10 @@ from time import sleep
 from typing import Any, Final
 from weakref import WeakSet, finalize
 
-from ....definitions.attempts.context import JobContext, running_job
-from ....definitions.attempts.shutdowns import exit_code_readers
-from ....definitions.attempts.timeouts import uninterruptible
 from ....exceptions import JobTimeout, LeaseLost
+from ....handler.context import JobContext, running_job
+from ....handler.shutdowns import exit_code_readers
+from ....handler.timeouts import uninterruptible
 from ...frames import frames_of_thread, read_local
 from ...process_changes import once, patch
 from ..outcomes.reporting import log_in_thread

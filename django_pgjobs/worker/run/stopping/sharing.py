@@ -24,9 +24,9 @@ from types import CodeType, FrameType, ModuleType
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
-from ....definitions.attempts.context import JobContext
-from ....definitions.attempts.errors import PACKAGE_FOLDER
-from ....definitions.attempts.timeouts import monotonic
+from ....handler.context import JobContext
+from ....handler.errors import PACKAGE_FOLDER
+from ....handler.timeouts import monotonic
 from ...watchdog import IS_FREE_THREADED
 
 #: The middleware in use, which serves all jobs although no module of the project refers to it.

@@ -21,7 +21,7 @@ from types import CodeType, FrameType
 from typing import Any, Final
 
 from ....adapters.cpython import trace_thread
-from ....definitions.attempts.timeouts import uninterruptible
+from ....handler.timeouts import uninterruptible
 from ...frames import Frame, frames_of_thread
 
 _monitoring: Final[Any] = getattr(sys, "monitoring", None)

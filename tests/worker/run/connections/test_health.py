@@ -12,7 +12,7 @@ from django.db import DatabaseError, connection, connections, transaction
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.startup_checks import warn_of_small_pools
-from tests.observability.findings import findings
+from tests.monitoring.findings import findings
 from tests.worker.registries import declaring, options
 from tests.worker.slots import (
     become_read_only,

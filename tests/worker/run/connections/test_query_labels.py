@@ -8,7 +8,7 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.monitoring.jobs import job_query_comment
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor

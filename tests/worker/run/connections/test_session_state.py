@@ -12,8 +12,8 @@ from django.db import ProgrammingError, connection, connections
 from django.db.backends.signals import connection_created
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import LeaseLost
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.connections.reuse import changes_session_state, is_stateless

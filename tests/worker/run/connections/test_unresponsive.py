@@ -11,7 +11,7 @@ import pytest
 from django.db import OperationalError, connections, transaction
 from django.db.backends.signals import connection_created
 
-from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests import factories

@@ -7,15 +7,15 @@ import secrets
 import pytest
 from django.db import connections
 
-from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.attempts import denials
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.handler import denials
+from django_pgjobs.monitoring.alerts.watcher import Watcher
 from django_pgjobs.store.connections.lending import lending
 from django_pgjobs.store.connections.sessions import Session
-from tests.alerts.watching import received
 from tests.fixtures.workers import wait_until
-from tests.observability import backlogs as rows
+from tests.monitoring import backlogs as rows
+from tests.monitoring.alerts.watching import received
 from tests.worker.finishing import claim
 from tests.worker.running import run_attempt
 from tests.worker.slots import query

@@ -13,7 +13,7 @@ from django.contrib.auth.models import Group
 from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, exceptions, get_job, signals
-from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_url
 from django_pgjobs.worker.run.outcomes.system_exit import is_success

@@ -6,10 +6,10 @@ import sys
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
-from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.handler.context import StopReason, tell_to_stop
+from django_pgjobs.handler.lifecycle import Lifecycle
 from tests.worker.attempts import new_attempt
 from tests.worker.in_process import heard
 from tests.worker.running import run_attempt

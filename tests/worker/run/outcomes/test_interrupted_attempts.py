@@ -20,9 +20,6 @@ from django_pgjobs import (
     signals,
 )
 from django_pgjobs.conf import LONGEST_DURATION
-from django_pgjobs.definitions.attempts.context import StopReason, set_captured_log, tell_to_stop
-from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
-from django_pgjobs.definitions.attempts.logs import AttemptLog
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import (
     EncryptionKeyMissing,
@@ -33,6 +30,9 @@ from django_pgjobs.exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
+from django_pgjobs.handler.context import StopReason, set_captured_log, tell_to_stop
+from django_pgjobs.handler.lifecycle import Lifecycle
+from django_pgjobs.handler.logs import AttemptLog
 from django_pgjobs.states import FREE_SHUTDOWNS, Outcome
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.end_attempt import (

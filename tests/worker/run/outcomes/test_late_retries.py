@@ -9,12 +9,12 @@ import pytest
 from django.db.models import F
 
 from django_pgjobs import JobContext, LimitExhausted, Snooze, operations
-from django_pgjobs.administration.operations.forecasts import was_interrupted
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import StorageUnavailable
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations.actions.forecasts import was_interrupted
 from django_pgjobs.states import EndReason, Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.handlers import save_receipt

@@ -8,7 +8,7 @@ import pytest
 from django.urls import reverse
 
 from django_pgjobs.admin.common.markup import error_location
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 

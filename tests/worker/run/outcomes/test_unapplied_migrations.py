@@ -7,7 +7,7 @@ from asgiref.sync import sync_to_async
 from django.db import ProgrammingError, connections
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.monitoring.status.health import read_health
 from django_pgjobs.testing import advance, run_jobs
 from tests.worker.missing_column import migrate, read, read_in_saga
 

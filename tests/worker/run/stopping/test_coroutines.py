@@ -11,7 +11,7 @@ import pytest
 from asgiref.sync import async_to_sync
 
 from django_pgjobs import operations
-from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.models import CompletedJob, JobAttempt
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.executors import track_executor_calls

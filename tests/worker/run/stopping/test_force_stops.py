@@ -8,8 +8,8 @@ from threading import Event
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.pools.factory import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool

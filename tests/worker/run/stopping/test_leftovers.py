@@ -17,8 +17,8 @@ import pytest
 from django.db import OperationalError, connections
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import LeaseLost
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.worker.pools.orm_threads import ClosingExecutor
 from django_pgjobs.worker.run.connections.cleanup import (
     QueryMonitor,
@@ -98,7 +98,7 @@ import django, subprocess, threading
 assert "sentry" in subprocess.Popen.wait.__code__.co_filename
 django.setup()
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.handler.context import set_running_job
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
 job = JobContext(id=-1, name="tests.job", _fence_token=1)
 def handler():

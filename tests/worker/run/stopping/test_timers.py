@@ -10,7 +10,7 @@ from time import monotonic
 
 import pytest
 
-from django_pgjobs.definitions.attempts.timeouts import TimeoutExtension
+from django_pgjobs.handler.timeouts import TimeoutExtension
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, SlotTimer
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import attempt_of

@@ -1,1 +1,0 @@
-"""Job arguments: signatures, encoding, encryption and large payloads."""

@@ -1,1 +1,0 @@
-"""What a handler uses and produces during an attempt: context, progress, logs and errors."""

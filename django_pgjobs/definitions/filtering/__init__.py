@@ -1,0 +1,1 @@
+"""ORM lookups on ``payload``, which take an argument as it was passed."""

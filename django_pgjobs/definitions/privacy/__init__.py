@@ -1,0 +1,1 @@
+"""Which arguments are private, and how they are encrypted, masked and removed."""

@@ -1,0 +1,175 @@
+"""Remove passwords and API keys from the arguments and meta that a completed job leaves behind.
+
+Only text is removed: by its name, by its form, or as the password of a URL. The names and forms
+are fewer than those that cause a warning (secret_values.py): a ``page_token`` or a payment's
+``authorization`` is an id, which clones and queries need. ``redact`` alone removes nothing,
+because an erasure must still find personal data.
+
+Dead and cancelled jobs keep everything, since their hooks and redrives run with it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from ...arguments.codec import ARRAY_TAGS, NOTED, TYPED, split_tag
+from ...arguments.payloads import encode
+from ...arguments.task_arguments import ARGS
+from ...conf import get_settings
+from ...schema.job_meta import DATA, read_meta_entry
+from ..registry import registry
+
+if TYPE_CHECKING:
+    from ..definition import JobDefinition
+
+#: Replaces a secret. It is stored, so it can't change.
+REMOVED: Final = "[removed when the job completed]"
+
+#: Occurs in JSON that has that placeholder as a whole string, or as the password of a URL.
+_PLACEHOLDER: Final = re.compile(rf'"{re.escape(REMOVED)}"|:{re.escape(REMOVED)}@')
+
+#: The start of a URL up to its host. As for urlsplit(), the password ends at the last "@".
+_URL_WITH_PASSWORD: Final = re.compile(r"\A([A-Za-z][\w+.-]*://[^\s/?#:]*:)[^\s/?#]+@")
+
+#: Occurs in JSON that may have such a URL.
+_USER_AND_PASSWORD: Final = re.compile(r'://[^\s/?#:"]*:[^\s/?#]+@')
+
+#: The end of a secret's name, as in ``smtp_password``, ``clientSecret`` and ``password1``.
+_NAME: Final = re.compile(
+    r"(?:(?:pass(?:word|wd|phrase)|pwd)(?:s|[_-]?(?:[12]|again|confirm(?:ation)?|repeat))?|secret"
+    r"|(?:api|private|secret|access)[_-]?keys?"
+    r"|(?:access|api|auth|bearer|refresh|secret)[_-]?tokens?)\Z",
+    re.IGNORECASE,
+)
+_LONGEST_NAME: Final = len("passphrase_confirmation")
+
+#: The end of a key in JSON that may match ``_NAME``. It starts with a literal, which is fast.
+_END_OF_KEY: Final = re.compile(
+    r'":(?<=(?i:word|ords|sswd|.pwd|.wds|rase|ases|..[de_-][12]|gain|firm|peat|cret|.key|keys'
+    r'|oken|kens|tion)":)(?<!(?i:[^a]tion)":)(?<!(?i:[^mz]ation)":)'
+)
+
+#: How the keys of well-known services start. A JWT or an AWS key id may be only an id.
+_FORMS: Final = (
+    r"-----BEGIN [A-Z ]*PRIVATE KEY|sk_(?:live|test)_[^\W_]{16}|rk_(?:live|test)_[^\W_]{16}"
+    r"|sk-(?:ant|proj)-[\w-]{40}|whsec_[\w+/]{24}|SG\.[\w-]{22}\.|gh[opsru]_[^\W_]{36}"
+    r"|github_pat_\w{22}|glpat-[\w-]{20}|xox[abeprs]-\d|AIza[\w-]{35}|npm_[^\W_]{36}|pypi-AgE"
+    r"|Bearer (?=\S*\d)[\w.~+/=-]{12}"
+)
+_SECRET_VALUE: Final = re.compile(_FORMS, re.ASCII)
+
+#: Occurs in JSON that has such a value.
+_SECRET_IN_JSON: Final = re.compile(f'"(?:{_FORMS})', re.ASCII)
+
+#: An HTTP credential, if its name is ``Authorization``. "Basic approval" is ordinary text.
+_CREDENTIAL: Final = re.compile(
+    r"(?i:bearer) \S+|(?i:api-?key|basic|bot|token) (?![A-Z]?[a-z]+\Z)\S+"
+)
+_AUTHORIZATION: Final = "authorization"
+
+#: The tags whose content is part of the value that has the name.
+_CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, TYPED, NOTED})
+
+
+def clean_arguments(
+    payload: str, meta: str | None, definition: JobDefinition | None
+) -> str | None:
+    """Return those parts of a job that have secrets, without them. Never raises.
+
+    The result is None if there is nothing to remove. Otherwise it is a JSON object, whose
+    ``payload`` and ``meta`` each have the entries to replace in that column, if there are any.
+    """
+    cleaned: dict[str, Any] = {}
+    # A Celery task is stored as a message, whose parts are text.
+    if definition is None or not definition.is_foreign:
+        parameters = definition.task_parameters if definition else ()
+        redacted = definition.redact if definition else ()
+        if _may_have_secret(payload, parameters, redacted):
+            cleaned["payload"] = _clean_entries(payload, parameters, redacted)
+    if meta is not None and f'"{DATA}"' in meta and _may_have_secret(meta, (), ()):
+        cleaned["meta"] = _clean_entries(encode({DATA: read_meta_entry(meta, DATA)}), (), ())
+    if not any(cleaned.values()) or get_settings().secrets == "allow":
+        return None
+    return encode({column: entries for column, entries in cleaned.items() if entries})
+
+
+def clean_arguments_of(job_name: str, payload: str, meta: str | None) -> str | None:
+    """Like ``clean_arguments``, for a job that completes outside its own attempt."""
+    return clean_arguments(payload, meta, registry.peek(job_name))
+
+
+def has_placeholder(payload: str) -> bool:
+    """Return whether a secret was removed from some JSON."""
+    return _PLACEHOLDER.search(payload) is not None
+
+
+def _may_have_secret(text: str, parameters: Sequence[str], redacted: Collection[str]) -> bool:
+    """Rule out most JSON without parsing it, because this runs for every success."""
+    for name in (*parameters, *redacted):
+        if _is_secret(name, redacted):
+            return True
+    for key in _END_OF_KEY.finditer(text):
+        name = text[max(key.start() - _LONGEST_NAME, 0) : key.start()]
+        if _NAME.search(name) or name.lower().endswith(_AUTHORIZATION):
+            return True
+    if "://" in text and _USER_AND_PASSWORD.search(text):
+        return True
+    return _SECRET_IN_JSON.search(text) is not None
+
+
+def _clean_entries(
+    text: str, parameters: Sequence[str], redacted: Collection[str]
+) -> dict[str, Any]:
+    """Return the entries of a JSON object that have secrets, without them."""
+    try:
+        stored = json.loads(text)
+        cleaned = {name: _clean(value, name, redacted) for name, value in stored.items()}
+        if parameters and ARGS in stored:
+            cleaned[ARGS] = _clean_positional(cleaned[ARGS], parameters, redacted)
+        return {name: value for name, value in cleaned.items() if value != stored[name]}
+    except (AttributeError, RecursionError, ValueError):
+        # SQL can store any JSON as a payload.
+        return {}
+
+
+def _is_secret(name: str, redacted: Collection[str]) -> bool:
+    if name in redacted and name.lower().endswith("token"):
+        return True
+    return _NAME.search(name) is not None
+
+
+def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
+    """Return an encoded value without its secrets. ``name`` is its argument or its key."""
+    tag, content = split_tag(value)
+    if tag in _CONTAINER_TAGS:
+        return {tag: _clean(content, name, redacted)}
+    if isinstance(value, dict):
+        return {key: _clean(part, key, redacted) for key, part in value.items()}
+    if isinstance(value, list):
+        return [_clean(part, name, redacted) for part in value]
+    if not isinstance(value, str) or value == "":
+        return value
+    # A shell's PWD is its working directory.
+    is_directory = name.lower().endswith("pwd") and value.startswith("/")
+    is_credential = name.lower().endswith(_AUTHORIZATION) and _CREDENTIAL.fullmatch(value)
+    if (
+        (_is_secret(name, redacted) and not is_directory)
+        or is_credential
+        or _SECRET_VALUE.match(value)
+    ):
+        return REMOVED
+    return _URL_WITH_PASSWORD.sub(rf"\1{REMOVED}@", value)
+
+
+def _clean_positional(args: Any, parameters: Sequence[str], redacted: Collection[str]) -> Any:
+    """Return a task's encoded ``args`` without the secrets that its parameters name."""
+    tag, content = split_tag(args)
+    if tag in ARRAY_TAGS:
+        return {tag: _clean_positional(content, parameters, redacted)}
+    if not isinstance(args, list):
+        return args
+    named = [_clean(value, name, redacted) for value, name in zip(args, parameters, strict=False)]
+    return named + args[len(named) :]

@@ -1,0 +1,393 @@
+"""Read and write the stored steps of a job. Each write checks the attempt's fencing token.
+
+``Records`` is the storage half of the journal. Its subclass in journal.py decides which steps run.
+A step's *outcome* is its result or its recorded failure, and an *open* step has none yet. A *mark*
+is a flag stored with a step, such as that it stopped early because of a cancellation.
+
+A handler's live output is stored in *sections*: one inside each step, and one after it. A section
+between steps is *closed* once the workflow has moved past it, so that a replay doesn't add its
+text again.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import nullcontext, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+
+from django.db import Error, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...arguments.payloads import encode
+from ...exceptions import LeaseLost
+from ...outcomes import Suspended
+from ...store.cursors import take_cursor
+from ...store.handlers import begin_record, skip_on_serialization_failure
+from ...store.outages import is_unavailable
+from ...store.step_marks import open_step
+from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
+from ..output import START, Section
+from ..persistence import retry_through_outage
+from ..transactions import HandlerTransaction
+from .branches import Branches
+from .failures import MAX_DETAIL_BYTES, encode_exception
+from .values import FAILED, StepCipher, job_may_have_secrets
+
+if TYPE_CHECKING:
+    from ..context import JobContext
+
+T = TypeVar("T")
+
+#: Tries to update a job whose row is locked (by a heartbeat, say), and the seconds between them.
+_RESET_TRIES: Final = 20
+_RESET_PAUSE: Final = 0.01
+
+#: Failures are stored with details until all steps take this many bytes. The rest is for results.
+_DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
+
+#: The name of the step whose function is running.
+enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
+
+#: In an executor's thread, the step that submitted the call, or "" for the handler itself.
+_calling_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
+
+
+def calling_step() -> str | None:
+    """Return the name of the step that the caller works for, also in an executor's thread."""
+    return enclosing_step.get() or _calling_step.get() or None
+
+
+def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
+    """Wrap a call for another thread, so that its output belongs to the caller's step."""
+    name = enclosing_step.get() or ""
+
+    def run() -> T:
+        token = _calling_step.set(name)
+        try:
+            return call()
+        finally:
+            _calling_step.reset(token)
+
+    return run
+
+
+@dataclass(frozen=True, slots=True)
+class StepRetry:
+    """A failure of a step that its own ``max_attempts`` retries. ``tries`` counts from 1."""
+
+    name: str
+    error: Exception
+    tries: int
+    max_attempts: int
+
+
+class Records:
+    """Reads and writes the steps of one attempt.
+
+    Attributes:
+        finished_steps: How many functions have succeeded in this attempt.
+        failed_steps: How many have failed, and are retried by their step.
+        retries: The failures of those steps, except the ones that a shutdown has caused.
+        free_retries: The job's counts of free retries, to store with the snooze before a retry.
+        failed_positions: The positions of the steps whose errors the handler has received.
+        stopped_steps: The names of the steps whose functions have seen a cancellation.
+    """
+
+    def __init__(self, context: JobContext) -> None:
+        self.job_id = context.id
+        self.fence_token = context._fence_token
+        self.context = context
+        self.finished_steps = 0
+        self.failed_steps = 0
+        self.retries: list[StepRetry] = []
+        self.free_retries: str | None = None
+        self.failed_positions: set[int] = set()
+        self.stopped_steps: set[str] = set()
+        # Encrypts and decrypts values so that only this job can read them.
+        self._cipher = StepCipher(context.id, context.tenant_id)
+        self._steps: dict[str, Step] = {}
+        # Whether _steps matches the database. On a job's first claim, there is nothing to read.
+        self._is_loaded = context.claims == 1
+        # The highest position so far. Steps are numbered in the order in which they are reached.
+        self._last_position = 0
+        # The bytes that the stored steps take.
+        self._size = 0
+        # How many steps and waits were open or had stopped early when they were last read.
+        self._unfinished_count = 0
+        # Whether the job's row had a cancellation request when a step was last saved.
+        self._cancel_requested = False
+        # Whether a part of a recorded exception could not be stored.
+        self._has_partial_failure = False
+        # The exception that has suspended this attempt, if any. Concurrent waits share it.
+        self._suspension: Suspended | None = None
+        # The positions of the steps that have begun and are not recorded yet.
+        self._running: dict[str, int] = {}
+        # The concurrent steps and waits. None until the handler awaits its first one.
+        self._branches: Branches | None = None
+        # Where output outside of steps goes: the section after the last step whose result or error
+        # the handler has received. None drops that output.
+        self._section_after_step: Section | None = START
+
+    @property
+    def is_in_step(self) -> bool:
+        """Whether a step has begun and is not recorded yet. Any thread may ask."""
+        return bool(self._running)
+
+    @property
+    def size(self) -> int:
+        """The bytes that the stored steps take."""
+        return self._size
+
+    def stored_steps(self) -> list[Step]:
+        """Return the steps that this attempt has read or written."""
+        return list(self._steps.values())
+
+    def note_cancellation_seen(self, *, is_foreign_thread: bool) -> None:
+        """Note that the caller's step knows of a cancellation, and so may leave work undone.
+
+        ``is_foreign_thread`` means that the calling thread lacks the handler's context variables.
+        Such a thread may be working for any running step.
+        """
+        if name := calling_step():
+            self.stopped_steps.add(name)
+        elif is_foreign_thread or not self._branches:
+            self.stopped_steps.update(list(self._running))
+
+    def section(self, *, is_foreign_thread: bool) -> Section | None:
+        """Return the section of the output that the caller writes to, or None to drop its text.
+
+        A foreign thread, which lacks the handler's context variables, writes to the running step
+        if there is only one. So does any other thread while the handler is busy with a sync step.
+        """
+        name = enclosing_step.get() or _calling_step.get()
+        running = list(self._running)
+        may_work_for_step = is_foreign_thread or not self._branches
+        if name is None and may_work_for_step and len(running) == 1:
+            (name,) = running
+        position = self._running.get(name or "")
+        return self._section_after_step if position is None else Section(position, in_step=True)
+
+    @property
+    def connection(self) -> BaseDatabaseWrapper:
+        """This thread's connection to the job's database."""
+        return connections[self.context.database]
+
+    def finish(self, step: Step, text: str, started: float | None = None) -> Step:
+        """Record and return a finished step.
+
+        ``text`` is its encoded result, and ``started`` is the ``perf_counter()`` when it began.
+        """
+        step = replace(step, result=self._encrypt(step, text))
+        save = partial(self._save, step, started)
+        try:
+            self.persist(save)
+        except Error as error:
+            if is_unavailable(error):
+                # The step is done, so record it on a new connection. Still raise, because the
+                # handler can't go on without the state of its old session.
+                self.connection.close()
+                self.persist(save)
+            raise
+        return self._note(step)
+
+    def finish_atomically(self, step: Step, function: Callable[[], str], started: float) -> Step:
+        """Like ``finish``, in one transaction with the function that returns the text."""
+        self.persist(self.connection.ensure_connection)
+        handler_transaction = HandlerTransaction(self.context)
+        session = self.connection.connection
+        try:
+            with handler_transaction.open():
+                step = replace(step, result=self._encrypt(step, function()))
+                handler_transaction.note_returned()
+                # Prepare the rest of the handler's transaction for our own write.
+                begin_record(self.connection)
+                self._save(step, started)
+        except Error as error:
+            # After a conflict with another transaction, run the step again without counting it.
+            if handler_transaction.may_repeat_after(error):
+                try:
+                    self.suspend(step.name, timedelta(0))
+                except Suspended as suspension:
+                    raise suspension from error
+            # The handler can't go on if it has lost the state of its session, such as an advisory
+            # lock. A connection remembers the session in which such state was set.
+            if session is getattr(self.connection, "pgjobs_changed_session", None):
+                raise
+            # Go on only if the connection was lost while recording or committing.
+            if not (handler_transaction.is_recording and is_unavailable(error)):
+                raise
+            # The commit may have succeeded and only its response been lost, so ask the database.
+            if not self.has_finished(step):
+                raise
+        return self._note(step)
+
+    def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
+        """Store a step's error, along with ``notes``.
+
+        A replay raises the error in two cases: the step's result is FAILED, or the note
+        ``is_held`` says that the handler has yet to receive it. Only then is it stored with its
+        details (see failures.py). Otherwise it is only for operators to see.
+        """
+        is_replayed = step.result == FAILED or "is_held" in notes
+        has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
+        stored = encode_exception(error, MAX_DETAIL_BYTES if has_room else 0)
+        self.write(replace(step, error=self._encrypt(step, encode(stored | notes))))
+        self._has_partial_failure |= step.result == FAILED and stored["is_partial"]
+
+    def write(self, step: Step) -> None:
+        """Store a step as it is. Without a result, a replay runs it again."""
+        self.persist(partial(self._save, step, None))
+        self._note(step)
+
+    def open(self, step: Step, *, is_unstorable: bool = False) -> Step:
+        """Store and return a step without an outcome.
+
+        ``is_unstorable`` notes that its function has succeeded, but the result can't be stored.
+        """
+        step = replace(step, result=None, error=None, stopped_early=False, is_unreached=False)
+        self.persist(partial(self._write_open_step, step, is_unstorable=is_unstorable))
+        self._steps[step.name] = step
+        return step
+
+    def mark(self, statement: Callable[..., None], *arguments: object) -> None:
+        """Write a mark that only informs operators, so its failure must not end the attempt.
+
+        ``statement`` is a function of store/step_marks.py.
+        """
+        with suppress(Error):
+            self.persist(
+                lambda: statement(self.connection, self.job_id, self.fence_token, *arguments)
+            )
+
+    def has_finished(self, step: Step) -> bool:
+        """Ask the database whether a step has its result."""
+        self.persist(self._load)
+        return step.name in self._steps and self._steps[step.name].result is not None
+
+    def is_breaker_open(self) -> bool:
+        """Ask the database whether the job's circuit breaker excuses a failure."""
+        breaker_key = self.context._breaker
+        return self.persist(lambda: is_breaker_open(self.connection, self.job_id, breaker_key))
+
+    def persist(self, query: Callable[[], T]) -> T:
+        """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""
+        return retry_through_outage(self.context, query)
+
+    def read(self, step: Step) -> Any:
+        """Return the result of a finished step."""
+        return self._cipher.read(step.name, step.result or "null")
+
+    def decrypt(self, name: str, stored: str) -> Any:
+        """Return a stored value of this job as parsed JSON."""
+        return self._cipher.decrypt(name, stored)
+
+    def suspend(self, name: str, delay: timedelta) -> NoReturn:
+        """End the attempt, to continue after ``delay`` at the latest."""
+        if output := self.context._output:
+            output.close_sections()
+        # Of concurrent waits, the one that ends first decides.
+        suspension = self._suspension or Suspended(name, delay)
+        self._suspension = suspension
+        suspension.delay = min(suspension.delay, delay)
+        raise suspension
+
+    def lost(self) -> LeaseLost:
+        """Return the error for a write that the fencing check has rejected."""
+        return LeaseLost(
+            f"The lease of job {self.job_id} was lost, so this attempt can no longer record "
+            "steps. The next attempt continues after the last recorded step.",
+            job_id=self.job_id,
+            fence_token=self.fence_token,
+        )
+
+    def _load(self) -> None:
+        """Read the job's steps from the database, or raise LeaseLost."""
+        # Taking over the job's cursor fences off earlier attempts: it waits for a step that one of
+        # them is committing, and makes their later writes fail.
+        if not take_cursor(self.connection, self.job_id, self.fence_token):
+            raise self.lost()
+        self._steps = {step.name: step for step in read_steps(self.connection, self.job_id)}
+        positions = (step.position for step in self._steps.values())
+        self._last_position = max([self._last_position, *positions])
+        self._size = sum(step.size for step in self._steps.values())
+        self._unfinished_count = sum(
+            step.result is None or step.stopped_early for step in self._steps.values()
+        )
+        self._is_loaded = True
+
+    def _encrypt(self, step: Step, text: str) -> str:
+        # An on_failure job may have inherited encrypted arguments.
+        encrypts = self.context._has_encrypted or job_may_have_secrets(self.context.name)  # noqa: SLF001
+        return self._cipher.encrypt(step.name, text, encrypts=encrypts)
+
+    def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
+        if not open_step(
+            self.connection, self.job_id, self.fence_token, step, is_unstorable=is_unstorable
+        ):
+            raise self.lost()
+
+    def _save(self, step: Step, started: float | None) -> None:
+        """Write a step. If it has an outcome, give the job its full ``max_attempts`` again."""
+        connection = self.connection
+        duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
+        if step.result is not None and (output := self.context._output):
+            # A recorded step doesn't run again, so its text must survive a crash too.
+            output.close_sections(except_after_step=step.position)
+            output.flush()
+        if self._has_stopped_early(step):
+            # The mark comes first, so that a crash can't leave the outcome without it.
+            self._write_open_step(replace(step, stopped_early=True))
+        # If an earlier attempt has failed, the attempts are reset below. Do both writes in one
+        # transaction, so that a crash can't separate them.
+        needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
+        with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():
+            saved = save_step(connection, self.job_id, self.fence_token, step, duration)
+            if saved is None:
+                raise self.lost()
+            self._cancel_requested = saved.cancel_requested
+            # The job has used attempts, which it gets back now that a step has an outcome.
+            if saved.has_failures and step.result is not None:
+                with skip_on_serialization_failure(connection):
+                    self._reset_attempts()
+                    return
+                # We get here only if the reset hit a serialization failure, because the job's row
+                # has changed since this transaction's snapshot. Do it after the commit.
+                reset = partial(self.persist, self._reset_attempts)
+                transaction.on_commit(reset, using=connection.alias)
+
+    def _has_stopped_early(self, step: Step) -> bool:
+        """Return whether a step has an outcome, but may have skipped work after a cancellation.
+
+        A redrive runs such a step again.
+        """
+        return step.result is not None and step.name in self.stopped_steps
+
+    def _reset_attempts(self) -> None:
+        """Give the job its full ``max_attempts`` again, because a step has an outcome."""
+        # This transaction holds other locks, so it must not wait for the job's row. If every try
+        # finds the row locked, the next step resets the attempts.
+        for _ in range(_RESET_TRIES):
+            if reset_attempts(self.connection, self.job_id, self.fence_token):
+                return
+            time.sleep(_RESET_PAUSE)
+
+    def _note(self, step: Step) -> Step:
+        """Update this object's copy and counts after a step has been stored, and return it."""
+        self._steps[step.name] = step
+        if step.error is None:
+            # The step may have failed earlier, if middleware has called the handler again.
+            self.failed_positions.discard(step.position)
+        self._size += step.size
+        if step.kind == "step" and step.error is None:
+            self.finished_steps += 1
+            self.context._has_saved_progress = True  # noqa: SLF001
+        if step.result is not None:
+            self.context.attempt = 1
+            # A timeout that counts from the latest progress starts over.
+            self.context._timeout_extension.note_progress()
+        return step

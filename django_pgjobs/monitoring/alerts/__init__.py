@@ -1,0 +1,1 @@
+"""Send an alert when a problem begins, gets worse and ends, without Prometheus."""
