@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Final
 
 from ....handler.queued_mail import LONGEST_PAUSE, mail_to_store
 from ....outcomes import Retry
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding
 from ...attempts import Attempt
+
+#: The error that is recorded if a Celery task calls ``retry()`` without passing one.
+_CELERY_RETRY: Final = "celery.exceptions.Retry"
 
 
 def with_queued_mail(
@@ -25,11 +29,11 @@ def _may_mean_to_repeat(
     attempt: Attempt, ending: UnsuccessfulEnding, error: BaseException | None
 ) -> bool:
     """Return whether the job may run again in order to send its mail again, as a reminder does."""
-    # Celery reports a retry after an error just like one that the task has asked for.
-    if attempt.lifecycle.is_external:
-        return True
     if ending.delay is not None and ending.delay >= LONGEST_PAUSE:
         return True
+    # A Celery task's retry is stored as a snooze with a new payload, and the error behind it.
+    if attempt.lifecycle.is_external and ending.payload is not None:
+        return ending.error_class == _CELERY_RETRY
     if error is not None and (step := attempt.lifecycle.retried_step(attempt.context, error)):
         error = step.error
     elif ending.outcome is Outcome.SNOOZED:
