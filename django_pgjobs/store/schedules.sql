@@ -151,6 +151,7 @@ enqueued AS (
         coalesce(cron_schedules.max_attempts, given.max_attempts),
         given.meta || jsonb_strip_nulls(jsonb_build_object(
             'tenant_key', whole.columns -> 'tenant_key',
+            'expires_in', CASE WHEN @has_key(given) THEN extract(epoch FROM cron_schedules.expires)::float8 END,
             'exclusive', CASE WHEN cron_schedules.overlap <> 'allow' OR whole.columns -> 'one_at_a_time' = 'true' THEN cron_schedules.id END
         )),
         given.@FIRED EXCLUDE (queue_name, priority, max_attempts, meta),

@@ -56,3 +56,21 @@ def test_an_expiry_that_a_redrive_has_removed_stays_away(remind):
     remind.using(delay="1 day").enqueue()
 
     assert ActiveJob.objects.get().expires_at is None
+
+
+def test_the_expiry_of_a_schedules_run_moves_too(declare):
+    @declare(unique_by=[])
+    def remind(): ...
+
+    @declare
+    def report(): ...
+
+    for job in (remind, report):
+        schedule = operations.put_schedule(job, name=job.name, every=24 * HOUR, expires=HOUR)
+        operations.run_schedule(schedule.pk)
+
+    remind.using(replace=True, delay="1 day").enqueue()
+
+    row = ActiveJob.objects.get(job_name=remind.name)
+    assert row.expires_at == row.scheduled_at + HOUR
+    assert "expires_in" not in ActiveJob.objects.get(job_name=report.name).meta
