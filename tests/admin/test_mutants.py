@@ -1,4 +1,4 @@
-"""The admin's mutants match the code. ``make mutants`` runs them."""
+"""The admin's mutants match the code. ``make search NAME=mutants`` runs them."""
 
 from __future__ import annotations
 

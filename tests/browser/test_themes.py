@@ -1,4 +1,4 @@
-"""Under each admin theme, every control can be read and clicked. See also ``make browser``."""
+"""Under each admin theme, every control can be read and clicked."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CLIPPED_OR_COVERED = """controls => controls.filter(one => one.checkVisibility()
 }).map(one => one.innerText)"""
 
 
-@pytest.mark.skipif(not (IS_COMPLETE or has_theme()), reason="Needs a theme or make browser.")
+@pytest.mark.skipif(not (IS_COMPLETE or has_theme()), reason="Needs a theme, or all views.")
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_controls_are_usable(visitor, pages, subtests, monkeypatch):

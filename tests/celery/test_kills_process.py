@@ -1,4 +1,4 @@
-"""A short run of ``make celery-kills``, without Redis."""
+"""A short run of ``make search NAME=celery-kills``, without Redis."""
 
 from __future__ import annotations
 

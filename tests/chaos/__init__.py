@@ -2,8 +2,8 @@
 
 ::
 
-    make chaos SECONDS=45 SEED=1         faults of every kind, from a seed
-    make kills JOBS=100000 SECONDS=60    one of four workers killed every second
+    make search NAME=chaos SIZE=45 SEED=1    faults of every kind, from a seed
+    make search NAME=kills SIZE=100000       one of four workers killed every second
 
 ``faults`` plans the faults, ``acts`` injects them, ``site`` has the processes, ``verdict``
 compares the tables with the ledger that the processes kept outside the database.

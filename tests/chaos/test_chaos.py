@@ -1,4 +1,4 @@
-"""A short run of chaos; ``make chaos`` makes long ones."""
+"""A short run of chaos; ``make search NAME=chaos`` makes long ones."""
 
 from __future__ import annotations
 

@@ -2,8 +2,7 @@
 
 ::
 
-    make combinations SEED="1 2 3"
-    python -m tests.combinations --help
+    make search NAME=combinations SEED="1 2 3"
 
 ``plan`` draws scenarios from a seed. ``driver`` plays them against real workers: ``scenario`` has
 the events, ``client`` the requests, and ``jobs`` the handlers. All of them write to a ``ledger``,

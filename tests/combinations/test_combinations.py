@@ -1,4 +1,4 @@
-"""A short run of random combinations; ``make combinations`` makes long ones."""
+"""A short run of random combinations; ``make search NAME=combinations`` makes long ones."""
 
 from __future__ import annotations
 

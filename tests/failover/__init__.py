@@ -2,7 +2,7 @@
 
 ::
 
-    make failover
+    make search NAME=failover
 
 ``cluster`` runs etcd and Patroni, and ``run`` plays the events. The jobs, the ledger and the
 verdict are those of ``tests.chaos``.

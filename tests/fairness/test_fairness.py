@@ -1,4 +1,4 @@
-"""A sample of the trials whose figures don't depend on speed; ``make fairness`` runs them all."""
+"""Some trials that don't depend on speed; ``make search NAME=fairness`` runs them all."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Neither a busy site nor a new one sends an alert. Run by ``make incidents``."""
+"""Neither a busy site nor a new one sends an alert. Run by ``make search NAME=incidents``."""
 
 from __future__ import annotations
 

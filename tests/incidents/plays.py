@@ -1,6 +1,6 @@
 """Each incident tops the overview, sends one alert and one recovery, and its remedy works.
 
-Run by ``make incidents``. The paused queue is in test_paused_queue.py.
+Run by ``make search NAME=incidents``. The paused queue is in test_paused_queue.py.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Like plays.py, for work that is never late and never gets done. Run by ``make incidents``."""
+"""Like plays.py, for work that is never late and never gets done."""
 
 from __future__ import annotations
 

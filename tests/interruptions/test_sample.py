@@ -1,4 +1,4 @@
-"""A sample of the interruptions; ``make interruptions`` plays 2,000."""
+"""A sample of the interruptions; ``make search NAME=interruptions`` plays 2,000."""
 
 from __future__ import annotations
 

@@ -6,6 +6,6 @@
 - ``previews`` checks that dry runs, previews and advice match what the action then does.
 - ``driver`` plays many games in a process of its own, and shortens those that fail.
 
-Calls are made one at a time. Races are the subject of ``tests/combinations`` and ``make explore``.
+Calls are made one at a time. Races are left to ``tests/combinations`` and ``tests/protocol``.
 This code also runs against older revisions of the package, back to 9d67a33.
 """

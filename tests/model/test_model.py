@@ -1,4 +1,4 @@
-"""A short run of the model; ``make model`` makes long ones."""
+"""A short run of the model; ``make search NAME=model`` makes long ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tests' project with the old queues installed, for ``make other-queues``."""
+"""The tests' project with the old queues installed, for ``make integration NAME=other-queues``."""
 
 from __future__ import annotations
 

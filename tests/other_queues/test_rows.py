@@ -1,6 +1,6 @@
 """Both cells of a row of the page for other queues do the same.
 
-The old queue's cell runs only in ``make other-queues``, which installs those queues.
+The old queues' cells run only in ``make integration NAME=other-queues``, which installs them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A sample of the cases; ``make outages`` plays them all."""
+"""A sample of the cases; ``make search NAME=outages`` plays them all."""
 
 from __future__ import annotations
 

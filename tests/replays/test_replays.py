@@ -1,4 +1,4 @@
-"""A few generated workflows; ``make replays`` runs many."""
+"""A few generated workflows; ``make search NAME=replays`` runs many."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Large arguments in a real S3 server, through django-storages. Run them with ``make s3``."""
+"""Large arguments in a real S3 server, through django-storages: ``make integration NAME=s3``."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Tour the main features in a project with many other packages. Arguments go to pytest.
 
-Run it with ``make tour``, which installs them. It needs redis-server and memcached. To add
-GeoDjango, use a PostgreSQL that has PostGIS, and set ``GDAL_LIBRARY_PATH`` and
+Run it with ``make integration NAME=tour``, which installs them. It needs redis-server and
+memcached. To add GeoDjango, use a PostgreSQL that has PostGIS, and set ``GDAL_LIBRARY_PATH`` and
 ``GEOS_LIBRARY_PATH``.
 """
 

@@ -1,1 +1,1 @@
-"""The effects of tasks after errors, crashes and deploys: ``make celery-kills``."""
+"""The effects of tasks after errors, crashes and deploys: ``make search NAME=celery-kills``."""

@@ -1,1 +1,0 @@
-"""The Datadog recipe, with the real tracer and a stand-in for its agent."""
