@@ -26,7 +26,7 @@ from typing import Any, Final, cast
 
 from asgiref.sync import async_to_sync
 from django.db import transaction
-from django.db.models import F
+from django.db.models import F, Min
 from psycopg.pq import TransactionStatus
 
 from .. import signals
@@ -46,7 +46,7 @@ from ..maintenance.unblocking.steps import Resumer, WaitSweeper
 from ..models import ActiveJob
 from ..states import JobStatus, Outcome
 from ..store.breakers import list_holders
-from ..store.by_name import Pick, claim_jobs_by_name, list_next_jobs
+from ..store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
 from ..store.claim import list_queues, mark_capped_jobs, stage_jobs
 from ..store.connections.sessions import Session
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
@@ -223,7 +223,7 @@ class InlineWorker(Worker):
         after_tenants = dict.fromkeys(self._database_worker.order.names, _BEFORE_ALL_TENANTS)
         listed = list_next_jobs(connection, after_tenants, walked=_ALL, default_weight=1)
         selected = [first for first in listed if first.job_name in job_names]
-        for first in sorted(selected, key=lambda first: first.claim_order):
+        for first in sorted(selected, key=self._rank):
             jobs = claim_jobs_by_name(
                 connection,
                 queue=first.queue,
@@ -237,6 +237,17 @@ class InlineWorker(Worker):
                 self._database_worker.claimer._admit_and_start(picked, 0)  # noqa: SLF001
                 return True
         return False
+
+    def _rank(self, first: NextJob) -> tuple[int, int]:
+        """Order by urgency, and then by id: a claim order counts only whole milliseconds."""
+        rows = ActiveJob.objects.using(self._settings.database).filter(
+            status=JobStatus.PENDING,
+            queue_name=first.queue,
+            tenant_id=first.tenant_id,
+            job_name=first.job_name,
+            claim_order=first.claim_order,
+        )
+        return first.claim_order, rows.aggregate(first=Min("id", default=0))["first"]
 
     def install_relay(self, attempt: Attempt) -> None:
         """Do the heartbeat's work whenever the handler reports progress or asks whether to stop.

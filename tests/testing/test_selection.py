@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
 
 from django_pgjobs import operations
@@ -38,6 +40,15 @@ def test_a_job_runs_in_every_queue_and_tenant_and_leaves_the_others_untouched(sp
     assert names(runs) == ["split"] * 3
     assert [run.id for run in runs[:2]] == [first.id, second.id]
     assert [*ActiveJob.objects.values_list("status", "claims")] == [("pending", 0)] * 4
+
+
+def test_jobs_of_one_millisecond_run_in_the_order_of_their_enqueues(split):
+    at = datetime(2026, 1, 1, tzinfo=UTC)
+    places = [("slow", 7), ("default", 9), ("slow", -3), ("default", 2), ("slow", 7)]
+    jobs = [split.using(queue=queue, tenant=tenant).enqueue() for queue, tenant in places]
+    ActiveJob.objects.update(scheduled_at=at)
+
+    assert [run.id for run in run_jobs(split)] == [job.id for job in jobs]
 
 
 def test_a_name_includes_its_former_names_but_not_the_reverse(split):
