@@ -75,16 +75,22 @@ def _package() -> Any:
     return griffe.load("django_pgjobs", search_paths=[ROOT], allow_inspection=False)
 
 
+def _find(path: str) -> Any:
+    """Return the object at a public path. Two packages forward their names to ``api``."""
+    return _package()[re.sub(r"^(operations|monitoring)\b", r"\1.api", path)]
+
+
 def _api(paths: list[str]) -> Iterator[str]:
     """Describe objects by their paths in the package. ``module.*`` stands for its ``__all__``."""
     for path in paths:
         if path.endswith(".*"):
-            module = _package()[path[:-2]]
-            yield from _docstring(module.docstring) if module.name == "operations" else []
+            module = _find(path[:-2])
+            if path == "operations.*":
+                yield from _docstring(_package()["operations"].docstring)
             names = sorted(module.exports, key=lambda name: not module[name].is_function)
             yield from _api([path[:-1] + name for name in names])
             continue
-        found = _package()[path]
+        found = _find(path)
         yield f"### `{path}`"
         yield from _describe(found, path.rpartition(".")[2])
         if path == "outbox.Target":

@@ -22,7 +22,7 @@ from tests.model.jobs import WEEK
 try:
     from django_pgjobs.operations.bulk import work_on
 except ImportError:
-    # The old releases of test_old_bugs.py.
+    # The search also runs on older releases.
     from django_pgjobs.administration.bulk import work_on
 
 _DONE = {"cancelled", "requested", "redriven", "rescheduled", "moved", "purged"}
