@@ -10,7 +10,8 @@ from weakref import WeakSet
 
 from django.apps import apps
 from django.core.checks import CheckMessage, Error
-from django.db import transaction
+from django.db import ProgrammingError, transaction
+from psycopg.errors import InsufficientPrivilege
 from psycopg.pq import TransactionStatus
 
 from ..adapters.compat import (
@@ -25,7 +26,12 @@ from ..conf import get_connection
 from ..definitions.definition import JobDefinition, queue_problems
 from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
-from ..exceptions import DeclarationError
+from ..exceptions import (
+    DeclarationError,
+    EncryptionKeyMissing,
+    StorageUnavailable,
+    UndecodablePayload,
+)
 from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.fast_path import fast_enqueue
 from ..producer.guards.mistakes import sync_only
@@ -33,13 +39,13 @@ from ..producer.options import EnqueueOptions, to_model_datetime
 from ..producer.routing import on_common_shard
 from ..producer.web_requests import note_unfinished
 from ..schema.job_meta import RUN_AFTER
+from ..states import JobStatus
 from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job
 from .options import check_keys, check_paths, find_problems
 from .results import as_json_argument, find_result, new_result
 from .tasks import PgJobsTask, find_task
-from .unique import brief_result, existing_result
 
 logger = logging.getLogger("django_pgjobs.backend")
 
@@ -131,8 +137,8 @@ class PgJobsBackend(BaseTaskBackend):
         with transaction.atomic(using=get_connection().alias):
             handle = enqueue_one(job)
             if not handle.created:
-                return existing_result(task, handle.id)
-            result = brief_result(task, handle.id, arguments)
+                return _existing_result(task, handle.id)
+            result = _brief_result(task, handle.id, arguments)
             self._send_enqueued(result)
         return result
 
@@ -234,3 +240,34 @@ def find_definition(job_name: str) -> JobDefinition | None:
 
 
 registry.finders.append(find_definition)
+
+
+def _existing_result(task: Task[..., Any], job_id: int) -> TaskResult[..., Any]:
+    """Return the result of the task that a duplicate has found, as far as it can be read."""
+    try:
+        with transaction.atomic(using=get_connection().alias):
+            return find_result(job_id)
+    except ProgrammingError as error:
+        if not isinstance(error.__cause__, InsufficientPrivilege):
+            raise
+    except (EncryptionKeyMissing, StorageUnavailable, TaskResultDoesNotExist, UndecodablePayload):
+        # The work is enqueued, so the caller must not fail.
+        pass
+    return _brief_result(task, job_id, {})
+
+
+def _brief_result(
+    task: Task[..., Any], job_id: int, arguments: Mapping[str, Any]
+) -> TaskResult[..., Any]:
+    """Return the result of an unfinished task, from what a producer's role can read."""
+    # Backends are created at import time, before the models are loaded.
+    from ..models import ActiveJob  # noqa: PLC0415
+
+    jobs = ActiveJob.objects.using(get_connection().alias).filter(pk=job_id)
+    # It may have finished since the enqueue found it, which a refresh will show.
+    row: Any = jobs.values_list("status", "created_at").first()
+    status, created_at = row or (JobStatus.RUNNING, None)
+    task_status = (
+        TaskResultStatus.RUNNING if status == JobStatus.RUNNING else TaskResultStatus.READY
+    )
+    return new_result(task, job_id, task_status, created_at, arguments)

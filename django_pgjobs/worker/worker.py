@@ -19,6 +19,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
 from math import inf
@@ -35,7 +36,6 @@ from ..store.claim import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt, format_jobs
-from .burst import judge_burst, report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, ShardRoundRobin
 from .database_worker import DatabaseWorker, SharedParts
 from .extensions import find_extension
@@ -45,6 +45,7 @@ from .memory import MemoryTrimmer
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, list_needed_pools
+from .pools.processes import ProcessPool
 from .process_hooks import prepare_process
 from .run.outcomes.end_attempt import end_from_outside
 from .run.outcomes.failures import requeued
@@ -70,6 +71,9 @@ _RECHECK_RATES_EVERY: Final = 1.0
 
 #: Delay before a suspect job is claimed again after it timed out waiting for a child process.
 _SUSPECT_DELAY: Final = timedelta(seconds=10)
+
+#: The longest wait of ``--until-empty`` for a rate limit: one minute, and a second of slack.
+_LONGEST_WAIT: Final = timedelta(seconds=61)
 
 
 class Worker:
@@ -276,7 +280,7 @@ class Worker:
             self._extension.worker_stopped()
         log_in_thread(logging.INFO, "worker stopped: worker=%s", self.worker_id)
         if self._options.until_empty and reason is ExitReason.ASKED:
-            return judge_burst(self._pools, dead_jobs=self._dead_job_count)
+            return _judge_burst(self._pools, dead_jobs=self._dead_job_count)
         return reason
 
     def _log_start(self) -> None:
@@ -420,7 +424,7 @@ class Worker:
             checks = min(2, len(self._database_workers))
             is_over = all(self._found_empty[shard] >= checks for shard in self._database_workers)
         if is_over:
-            report_left_behind([limit for limits in self._limited.values() for limit in limits])
+            _report_left_behind([limit for limits in self._limited.values() for limit in limits])
             logger.info(
                 "nothing is left to run: worker=%s dead_jobs=%s",
                 self.worker_id,
@@ -497,3 +501,31 @@ class Worker:
                 attempt, delay=_SUSPECT_DELAY if attempt.is_suspect else timedelta(0)
             ),
         )
+
+
+def _judge_burst(pools: PoolGroup, *, dead_jobs: int) -> ExitReason:
+    """Return the exit reason of a worker that has run out of jobs, or was asked to stop."""
+    # A job without a process is requeued with a delay, so the queue only looks empty.
+    if any(isinstance(pool, ProcessPool) and pool.has_lacked_process for pool in pools):
+        logger.error("Some jobs were requeued, because no child process could be started.")
+        return ExitReason.FAILED
+    return ExitReason.JOBS_DIED if dead_jobs else ExitReason.ASKED
+
+
+def seconds_until_room(limited: Iterable[LimitedJobs]) -> float | None:
+    """Return the seconds until a rate limit admits one of these jobs, or None if over a minute."""
+    waits = [limit.opens_in for limit in limited if limit.opens_in is not None]
+    soonest = min(waits, default=timedelta.max)
+    return soonest.total_seconds() if soonest <= _LONGEST_WAIT else None
+
+
+def _report_left_behind(limited: list[LimitedJobs]) -> None:
+    """Warn of the jobs that have to wait for the next run, if there are any."""
+    counts = Counter[str]()
+    for limit in limited:
+        counts[limit.name] += limit.jobs
+    if not counts:
+        return
+    message = "jobs are left behind limits, until the next run: jobs=%s (%s)"
+    names = ", ".join(f"{name}: {jobs}" for name, jobs in counts.items())
+    logger.warning(message, counts.total(), names)

@@ -21,7 +21,7 @@ HOOKS = {
     "operations/actions/force_stops.py: force_stop": (
         "The job is stopped, but this process doesn't end its handler's sessions."
     ),
-    "operations/actions/withdrawn_hooks.py: cancel_waiting_hooks": "The signal isn't sent.",
+    "operations/actions/redrives.py: cancel_waiting_hooks": "The signal isn't sent.",
     "celery/broker/bus_channel.py: _after_commit": "A control message or an event isn't sent.",
     "celery/broker/revoking.py: _mark_on_commit": "A worker stores the revocation's result.",
     "celery/broker/waiting.py: note_revoked": "Nothing: the hook only marks the transaction.",

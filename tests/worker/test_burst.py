@@ -10,8 +10,7 @@ from django_pgjobs import Limit, enqueue_many
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.store.claim import count_limited_jobs
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.worker.burst import seconds_until_room
-from django_pgjobs.worker.worker import ExitReason, Worker
+from django_pgjobs.worker.worker import ExitReason, Worker, seconds_until_room
 from tests import factories
 from tests.store import rows
 from tests.worker.stepped import options_of

@@ -16,6 +16,7 @@ from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
 from ...celery.messages import find_task_id
+from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
@@ -37,11 +38,12 @@ from ...schema.mail_names import is_sent_email
 from ...states import FINAL, JobStatus
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
-from ..common.base import ExtraPagesAdmin, may_see_payloads
+from ..common.base import ExtraPagesAdmin, may_see_payloads, reason_field
+from ..common.edits import ChangeFormMixin
+from ..common.fields import IntegerField
 from ..common.links import admin_url
 from ..common.missing_rows import redirect_from_missing
 from ..confirmations.base import Confirmation
-from .action_forms import PriorityForm, TimeForm
 from .clone_form import CloneForm
 from .handler_state import INSPECT_FOR
 from .model_admins import JOB_ACTIONS
@@ -49,6 +51,28 @@ from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
 _WAITING: Final = _UNFINISHED - {JobStatus.RUNNING}
+
+
+class TimeForm(forms.Form):
+    """Asks for a job's new start time."""
+
+    at = forms.DateTimeField(
+        label=gettext_lazy("Earliest start"),
+        widget=forms.DateTimeInput(attrs={"type": "datetime-local"}),
+    )
+    reason = reason_field(required=False)
+
+
+class PriorityForm(ChangeFormMixin, forms.Form):
+    """Asks for a job's new priority."""
+
+    priority = IntegerField(
+        label=gettext_lazy("Priority"),
+        min_value=PRIORITIES.start,
+        max_value=PRIORITIES.stop - 1,
+        help_text=gettext_lazy("Jobs with a higher priority run first."),
+    )
+    reason = reason_field(required=False)
 
 
 class Result(NamedTuple):

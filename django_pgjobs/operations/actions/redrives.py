@@ -16,17 +16,23 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NamedTuple, Self
 
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ... import signals
 from ...conf import get_connection
+from ...exceptions import DependencyNotMet
 from ...handler.context import running_job
+from ...handler.errors import class_path
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
-from ...store.administer import limit_lock_wait
+from ...schema.gate_names import JOB
+from ...states import EndReason
+from ...store.administer import Cause, cancel_jobs, limit_lock_wait
 from ...store.execute import JobId
 from ...store.gates.admission import assign_positions, delete_positions
 from ...store.gates.dependencies import (
@@ -37,6 +43,7 @@ from ...store.gates.dependencies import (
     hold_jobs,
     lock_fallbacks,
 )
+from ...store.gates.hooks import withdraw_hooks
 from ...store.redrives import RedrivenJob, redrive_jobs
 from ...utils.parsing import plain
 from ..access.actors import Actor, require
@@ -47,7 +54,6 @@ from .batches import resume_batches
 from .reasons import check_reason
 from .results import Result
 from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, validate_job_ids
-from .withdrawn_hooks import cancel_waiting_hooks
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
@@ -56,6 +62,8 @@ MAX_DEPENDENTS: Final = 10_000
 
 #: How long a redrive waits for a transaction that is enqueueing a job with the same key.
 _LOCK_TIMEOUT: Final = "250ms"
+
+_UNNEEDED_ERROR_CLASS: Final = class_path(DependencyNotMet())
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,3 +286,30 @@ def iter_redrives(
         redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
     )
     return throttled(parts, rate, size=lambda part: len(part.redriven))
+
+
+def cancel_waiting_hooks(redriven_ids: list[JobId]) -> list[str]:
+    """Cancel the jobs' ``on_failure`` hooks, and return the gates that this may open.
+
+    Such a hook would report a failure that has been taken back. It could even run after the job
+    has succeeded, and undo its work. If the job fails again, it gets a new hook.
+
+    A hook that is running or has saved progress goes on. It may be the one that redrives the job.
+    Call this in the transaction of the redrive.
+    """
+    connection = get_connection()
+    ids = withdraw_hooks(connection, redriven_ids)
+    if not ids:
+        return []
+    # They end like fallbacks that weren't needed, which is no failure and runs no further hook.
+    cancel_jobs(
+        connection,
+        ids,
+        reason="Not run, because the job that had failed was redriven.",
+        error_class=_UNNEEDED_ERROR_CLASS,
+        unneeded=ids,
+        causes=dict.fromkeys(ids, Cause(EndReason.UNNEEDED)),
+    )
+    send = partial(signals.jobs_cancelled.send_robust, None, job_ids=ids, reason="dependency")
+    transaction.on_commit(send, using=connection.alias)
+    return [f"{JOB}{job_id}" for job_id in ids]

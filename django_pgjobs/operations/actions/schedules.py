@@ -7,8 +7,10 @@ and a *slot* is a scheduled time.
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from types import EllipsisType
 from typing import Any, Final
 
@@ -20,10 +22,16 @@ from ...adapters.task_objects import Task, get_task_definition, is_task
 from ...arguments.payloads import encode
 from ...conf import get_connection, get_settings, get_shards
 from ...cron.day_fields import refuse_ambiguous_days
+from ...cron.timetables import IntervalTimetable, read_timetable
 from ...definitions.declarations import apply_declaration
 from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
-from ...definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
+from ...definitions.schedules.declaration import (
+    Schedule,
+    ScheduleOptions,
+    build_schedule,
+    stored_expression,
+)
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...definitions.schedules.tasks import read_task_schedule_options
 from ...definitions.tenancy.schedule_keys import keep_schedule_key
@@ -35,9 +43,10 @@ from ...exceptions import (
     ScheduleNotFound,
 )
 from ...models import CronSchedule
-from ...policies import Overlap
+from ...policies import ON_TIME, Overlap
 from ...producer.jobs import Job
 from ...producer.keys.former_names import job_aliases_json
+from ...producer.tenants import default_tenant
 from ...producer.waking import wake_queues
 from ...shards import ask_each, on_shard
 from ...store.connections.hidden_values import bound_on_server
@@ -56,7 +65,6 @@ from ..access.tenants import (
     tenant_scope,
 )
 from ..all_shards import read_all_shards, shard_of_row
-from ..schedules.saving_mistakes import check_current_tenant, warn_of_passed_start
 from ..schedules.schedule_columns import (
     changed_columns,
     columns_to_update,
@@ -75,6 +83,9 @@ PAUSE_SCHEDULE: Final = "django_pgjobs.pause_schedule"
 RUN_SCHEDULE: Final = "django_pgjobs.run_schedule"
 
 _LONGEST_NAME: Final = 255
+
+#: Points a warning at the caller of the public ``put_schedule()``.
+_STACK_LEVEL: Final = 4
 
 
 def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
@@ -233,7 +244,7 @@ def put_schedule(
     _require_tenant_access(actor, schedule.options.tenant, CHANGE_SCHEDULE)
     _require_tenant_argument_access(actor, definition, arguments or {})
     if "tenant" not in options and definition.tenant_by is None:
-        check_current_tenant(schedule.name)
+        _check_current_tenant(schedule.name)
     # The tenants differ if the job's tenant_by has taken one from the arguments.
     if schedule.options.tenant != given_options.tenant:
         refuse_second_schedule(schedule.name, schedule.job_name)
@@ -263,7 +274,7 @@ def put_schedule(
         changed = changed_columns(row, columns)
         if is_new or "cron_expression" in changed:
             refuse_ambiguous_days(columns["cron_expression"])
-            warn_of_passed_start(schedule)
+            _warn_of_passed_start(schedule)
         if not is_new and changed:
             CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(encrypted, changed))
             row.refresh_from_db(using=get_settings().database)
@@ -401,3 +412,42 @@ def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
 
 def _record(actor: Actor, act: str, schedule: CronSchedule, reason: str, **more: Any) -> None:
     record(actor, act, schedule.name, tenants=[schedule.tenant_id], reason=reason, **more)
+
+
+def _check_current_tenant(name: str) -> None:
+    """Refuse a schedule that is saved without a tenant, if there is a current tenant.
+
+    It could overwrite another customer's schedule with the same name.
+    """
+    try:
+        tenant = default_tenant()
+    except Exception:
+        # The project's function may work only in a request, and this may be a deploy script.
+        return
+    if tenant:
+        raise InvalidSchedule(
+            f"There is a current tenant, but schedule {name!r} names none, so it would replace "
+            "the schedule that another tenant saved with this name. Pass the tenant, or tenant=0 "
+            "for a schedule that belongs to none."
+        )
+
+
+def _warn_of_passed_start(schedule: Schedule) -> None:
+    """Warn if an interval's first run has just passed. An older start only aligns later runs.
+
+    With ``start_at=now()``, that time has passed when the row is saved.
+    """
+    options = schedule.options
+    now = datetime.now(UTC)
+    if options.start_at is None:
+        return
+    timetable = read_timetable(
+        stored_expression(options), options.timezone or django_settings.TIME_ZONE
+    )
+    if isinstance(timetable, IntervalTimetable) and now - ON_TIME < timetable.first <= now:
+        warnings.warn(
+            f"The start_at of schedule {schedule.name!r} has just passed, so its first run is one "
+            "interval later. For a run at the start, pass a start_at that is a minute ahead.",
+            RuntimeWarning,
+            stacklevel=_STACK_LEVEL,
+        )

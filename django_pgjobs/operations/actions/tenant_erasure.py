@@ -6,6 +6,7 @@ Nothing is searched or decrypted: the tenant's id says which rows are meant.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from itertools import chain
 from typing import Any, Final
 
@@ -16,7 +17,7 @@ from ...arguments.payloads import ERASED
 from ...conf import get_connection, get_shards
 from ...exceptions import OperationError, ShardUnavailable
 from ...handler.context import running_job
-from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
 from ...models.internal import JobKey
 from ...schema.job_meta import KEPT_FILES
 from ...shards import ask_each
@@ -35,12 +36,15 @@ from ..privacy.texts import Texts
 from ..privacy.unreached import list_unsearched_places
 from .cancellations import CANCEL_JOB
 from .erasure import ERASE_JOB, Erasure, cancel_and_erase, delete_files_of, delete_schedules
-from .erasure_pauses import end_erasure_pause, pause_for_erasure
 from .reasons import check_reason
 from .selection import BATCH, batched
+from .tenant_caps import editing_settings, lock_settings, record_for_tenant
 
 #: A job that finishes during one pass may have enqueued others, which the next pass finds.
 _PASSES: Final = 3
+
+#: The detail of the pause's entry: the end of the pause that it replaced, or "" for none.
+_EARLIER_END: Final = "before_erasure"
 
 
 def erase_tenant(
@@ -172,3 +176,39 @@ def _select_unerased(tenant_id: int) -> Iterator[QuerySet[Any]]:
 def _list_unerased(tenant_id: int) -> list[JobId]:
     pages = (page for jobs in _select_unerased(tenant_id) for page in page_keys(jobs, BATCH))
     return sorted(set(chain.from_iterable(pages)))
+
+
+def pause_for_erasure(actor: Actor, tenant_id: int, reason: str) -> None:
+    """Pause a tenant on the current shard without an end, so that no job or hook of it starts.
+
+    The permission to erase it covers this. An erasure may take several runs, and the audit log
+    tells the last one whether the pause is its own.
+    """
+    with editing_settings(None, tenant_id) as config:
+        if config.is_paused and config.paused_until is None:
+            return
+        details = {_EARLIER_END: config.paused_until.isoformat() if config.paused_until else ""}
+        config.max_concurrent_jobs = 0
+        config.paused_until = None
+        config.save(update_fields=["max_concurrent_jobs", "paused_until"])
+        record_for_tenant(actor, "pause tenant", tenant_id, reason, details)
+
+
+def end_erasure_pause(actor: Actor, tenant_id: int, reason: str) -> None:
+    """Undo ``pause_for_erasure``, unless an operator has changed the tenant since."""
+    entries = AuditEntry.objects.filter(subject=str(tenant_id), act__endswith=" tenant")
+    last = entries.order_by("pk").last()
+    if last is None or _EARLIER_END not in last.details:
+        return
+    with transaction.atomic(using=get_connection().alias):
+        config = lock_settings(tenant_id)
+        if config is None or not config.is_paused:
+            return
+        if end := last.details[_EARLIER_END]:
+            config.paused_until = datetime.fromisoformat(end)
+            config.save(update_fields=["paused_until"])
+            record_for_tenant(actor, "pause tenant", tenant_id, reason, {"until": end})
+        else:
+            config.max_concurrent_jobs = config.cap_after_pause
+            config.save(update_fields=["max_concurrent_jobs"])
+            record_for_tenant(actor, "resume tenant", tenant_id, reason, {})

@@ -16,16 +16,15 @@ from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
-from django.db import models
+from django.db import models, transaction
+from django.db.models import Case, F, Q, Value, When
+from django.db.models.functions import Cast
 
-from ...arguments.dict_order import (
-    describe_key_order,
-    meta_with_key_order,
-    read_key_order,
-)
+from ...arguments.dict_order import describe_key_order, meta_with_key_order, read_key_order
 from ...arguments.guards import unguard_payload, unguard_value
 from ...arguments.payloads import encode, is_erased, not_stored_reason
 from ...arguments.safe_text import meta_for_new_form
+from ...conf import get_connection
 from ...definitions.files import read_remaining_files, referenced_files, write_files
 from ...definitions.privacy.encryption import (
     decrypt_for_search,
@@ -36,10 +35,7 @@ from ...definitions.privacy.encryption import (
     ordered_payload,
     reencrypt_arguments,
 )
-from ...exceptions import (
-    OperationError,
-    StorageUnavailable,
-)
+from ...exceptions import OperationError, StorageUnavailable
 from ...handler.encryption import (
     DECRYPTION_ERRORS,
     RESULT,
@@ -55,18 +51,23 @@ from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS, JobMessage
 from ...schema.job_data import DATA_LOCATIONS
+from ...store.connections.hidden_values import bound_on_server
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from .coverage import KEY_COLUMNS, EncryptionPolicy, ReadableArgument, mark_hooks
 from .encrypted_values import VALUE_TABLES, StoredValue, ValueTable, Visit
 from .paging import page_keys
-from .rewriting import Change, in_batches, write_changes
 
 #: The number of jobs that are read at once.
 _BATCH: Final = 200
 
 #: The maximum number of passes. One may not be enough: rows can be locked or change tables.
 _PASSES: Final = 5
+
+#: A batch ends at this many rows or characters. It is kept small because its rows are locked
+#: while it is written, which delays the renewal of their leases.
+_MAX_ROWS: Final = 100
+_MAX_CHARACTERS: Final = 2**22
 
 
 @dataclass(slots=True)
@@ -206,10 +207,10 @@ class _Pass:
 
     def write(self, changes: Iterable[Change], index_column: str) -> None:
         """Store the changes of one table. Each is prepared before any row is locked."""
-        for batch in in_batches(changes):
+        for batch in _in_batches(changes):
             self.outdated += len(batch)
             if not self.is_dry_run:
-                self.changed += write_changes(batch, index_column)
+                self.changed += _write_changes(batch, index_column)
 
     def list_readable(self) -> list[ReadableArgument]:
         """Return the arguments that stay in plain text, by job name."""
@@ -420,3 +421,79 @@ def _encrypted_payload(
     # The reference to a lost file stays, so that the file can be restored.
     names_from_files = referenced_files(stored).keys() & payload.keys()
     return {**stored, **write_files(encrypted, names_from_files)}
+
+
+class Change(NamedTuple):
+    """A model instance as it was read, and the new values of some of its columns."""
+
+    row: Any
+    columns: dict[str, Any]
+
+
+def _in_batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
+    """Group changes for ``_write_changes``."""
+    batch: list[Change] = []
+    size = 0
+    for change in changes:
+        batch.append(change)
+        size += len(str(change.columns))
+        if len(batch) >= _MAX_ROWS or size >= _MAX_CHARACTERS:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
+
+
+def _write_changes(changes: list[Change], key: str) -> int:
+    """Write the rows of one table that are neither locked nor changed, and return how many.
+
+    ``key`` is the first column of an index. With the model's primary key, it identifies a row.
+    """
+    connection = get_connection()
+    model = type(changes[0].row)
+    names = sorted({name for change in changes for name in change.columns})
+    with transaction.atomic(using=connection.alias), bound_on_server(connection):
+        # Skip locked rows: a handler's transaction may lock its saved cursor for hours.
+        locked = _select(changes, key).only(key, *names).select_for_update(skip_locked=True)
+        current = {_identify(row, key): row for row in locked}
+        valid = [
+            change
+            for change in changes
+            if _is_unchanged(change, current.get(_identify(change.row, key)))
+        ]
+        if valid:
+            values = {name: _new_values(valid, key, model._meta.get_field(name)) for name in names}
+            _select(valid, key).update(**values)
+    return len(valid)
+
+
+def _identify(row: Any, key: str) -> tuple[Any, Any]:
+    return row.pk, getattr(row, key)
+
+
+def _select(changes: list[Change], key: str) -> Any:
+    """Return a queryset of the changes' rows. The filter on ``key`` lets it use the index."""
+    rows = [change.row for change in changes]
+    indexed = type(rows[0]).objects.filter(**{f"{key}__in": [getattr(row, key) for row in rows]})
+    return indexed.filter(pk__in=[row.pk for row in rows])
+
+
+def _is_unchanged(change: Change, stored: Any) -> bool:
+    """Return whether the row was locked, and its columns are as they were first read."""
+    return stored is not None and all(
+        getattr(stored, name) == getattr(change.row, name) for name in change.columns
+    )
+
+
+def _new_values(changes: list[Change], key: str, field: Any) -> Case:
+    """Return a CASE expression with each row's new value of a field, for a single UPDATE."""
+    cases = [
+        When(
+            Q((key, getattr(row, key)), pk=row.pk),
+            then=Cast(Value(columns[field.name], field), field),
+        )
+        for row, columns in changes
+        if field.name in columns
+    ]
+    return Case(*cases, default=F(field.name), output_field=field)

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.finish import finisher, outcome_batcher
+from django_pgjobs.worker.finish import finisher
 from tests.factories import pending_jobs
 from tests.worker.finishing import ending_of
 from tests.worker.job_mix import WorkerByName, mixed_registry, noop
@@ -107,7 +107,7 @@ def test_an_urgent_success_ends_the_wait(busy, due, declare, kind):
 
 
 def test_enough_outcomes_do_not_wait_for_more(busy, due, monkeypatch):
-    monkeypatch.setattr(outcome_batcher, "ENOUGH", 3)
+    monkeypatch.setattr(finisher, "ENOUGH", 3)
     worker = busy()
     record(worker, worker.calls[:3])
 
