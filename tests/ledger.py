@@ -1,33 +1,36 @@
 """Ledger: a file outside the database in which processes record events, to check the tables.
 
-A line is appended with a single ``write``, so that it is complete or missing, even if the process
-is killed.
+Each line is a JSON object with ``event``, ``tenant`` and ``at``, the time just before it was
+written. PostgreSQL runs on the same host, so its timestamps come from the same clock. A search may
+add events of its own. ``read_ledger`` collects these::
 
-::
-
-    start 17 2 4711        a handler started the second claim of job 17, in process 4711
-    end 17 2 4711          and finished
-    begun 5f0c             a transaction began to enqueue under a token
-    intended 5f0c 17,18    it is about to commit two jobs
-    committed 5f0c 17,18   it has; or rolled_back
-    gates 5f0c 17 {…}      what job 17 has to wait for
+    start, end               of a handler, with its job, claim and pid
+    begun                    a transaction began to enqueue under a token
+    intended                 it is about to commit its jobs
+    committed, rolled_back   its end
+    gates                    what a job has to wait for
 """
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any
+from time import time
+from typing import TYPE_CHECKING, Any
 
-import psycopg
+if TYPE_CHECKING:
+    import psycopg
 
-from django_pgjobs import JobContext
+    from django_pgjobs import JobContext
 
 #: Environment variable with the path of the file.
 VARIABLE = "PGJOBS_TEST_LEDGER"
+
+#: Its name in the folder of a site.
+NAME = "ledger"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,45 +82,74 @@ class Ledger:
     gates: list[tuple[str, int, Gates]] = field(default_factory=list)
 
 
-def note(context: JobContext, event: str) -> None:
-    """Record the start (``start``) or the end (``end``) of a handler."""
-    write(f"{event} {context.id} {context.claims} {os.getpid()}")
+def folder() -> Path:
+    """Return the folder of the site that this process belongs to."""
+    return Path(os.environ[VARIABLE]).parent
 
 
-def note_enqueue(verdict: str, token: str, jobs: Iterable[int] = ()) -> None:
-    """Record the state of a transaction that enqueues."""
-    write(f"{verdict} {token} {','.join(map(str, jobs))}")
-
-
-def note_gates(token: str, job_id: int, gates: Gates) -> None:
-    """Record the gates of a job that is about to be committed."""
-    write(f"gates {token} {job_id} {json.dumps(asdict(gates))}")
-
-
-def write(line: str) -> None:
-    """Add a line to the ledger of this process."""
-    descriptor = os.open(os.environ[VARIABLE], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+def append(path: Path, text: str) -> int:
+    """Append to a file in one write, which a kill cannot split; return the new size."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     try:
-        os.write(descriptor, f"{line}\n".encode())
+        os.write(descriptor, text.encode())
+        return os.lseek(descriptor, 0, os.SEEK_CUR)
     finally:
         os.close(descriptor)
 
 
+def write(event: str, tenant: int | None = None, **fields: Any) -> None:
+    """Add a line to the ledger of this process."""
+    line = {"event": event, "tenant": tenant, "at": time(), **fields}
+    append(Path(os.environ[VARIABLE]), json.dumps(line) + "\n")
+
+
+def follow(path: Path) -> Iterator[list[dict[str, Any]]]:
+    """Yield the lines that were added since the previous time; none while there is no file."""
+    while not path.exists():
+        yield []
+    position = 0
+    while True:
+        with path.open("rb") as file:
+            file.seek(position)
+            # A reader can see the beginning of a line that is being written.
+            complete, newline, _ = file.read().rpartition(b"\n")
+        position += len(complete) + len(newline)
+        yield [json.loads(line) for line in complete.splitlines()]
+
+
+def read(path: Path) -> list[dict[str, Any]]:
+    """Return the lines of a ledger."""
+    return next(follow(path))
+
+
+def note(context: JobContext, event: str) -> None:
+    """Record the start (``start``) or the end (``end``) of a handler."""
+    write(event, job=context.id, claim=context.claims, pid=os.getpid())
+
+
+def note_enqueue(verdict: str, token: str, jobs: Iterable[int] = ()) -> None:
+    """Record the state of a transaction that enqueues."""
+    write(verdict, token=token, jobs=list(jobs))
+
+
+def note_gates(token: str, job_id: int, gates: Gates) -> None:
+    """Record the gates of a job that is about to be committed."""
+    write("gates", token=token, job=job_id, gates=asdict(gates))
+
+
 def read_ledger(path: Path) -> Ledger:
-    """Return the events of a ledger; none if there is no file yet."""
+    """Return what the ``note`` functions have recorded."""
     ledger = Ledger()
-    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
-    for line in lines:
-        match line.split():
-            case [("start" | "end") as name, job_id, claim, pid]:
-                ledger.events.append(Noted(int(job_id), int(claim), name, int(pid)))
-            case ["gates", token, job_id, *words]:
-                ledger.gates.append((token, int(job_id), Gates(**json.loads(" ".join(words)))))
-            case [verdict, token, *ids]:
-                enqueue = ledger.enqueues.setdefault(token, Enqueue())
-                enqueue.verdict = verdict
-                if ids:
-                    enqueue.jobs = tuple(int(job_id) for job_id in ids[0].split(","))
+    for line in read(path):
+        match event := line["event"]:
+            case "start" | "end":
+                ledger.events.append(Noted(line["job"], line["claim"], event, line["pid"]))
+            case "gates":
+                ledger.gates.append((line["token"], line["job"], Gates(**line["gates"])))
+            case "begun" | "intended" | "committed" | "rolled_back":
+                enqueue = ledger.enqueues.setdefault(line["token"], Enqueue())
+                enqueue.verdict = event
+                enqueue.jobs = tuple(line["jobs"]) or enqueue.jobs
     return ledger
 
 

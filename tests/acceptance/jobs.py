@@ -117,7 +117,7 @@ def alone_among(gate: str, places: int) -> Iterator[None]:
             if cursor.fetchone()[0]:
                 break
         else:
-            write(f"crowded {gate}")
+            write("crowded", gate=gate)
             place = places
         threading.Event().wait(0.01)
         yield
@@ -147,10 +147,10 @@ def limited(context: JobContext, key: int, cost: int) -> None:
 def ordered(context: JobContext, account: int, number: int) -> None:
     """Record when the job runs."""
     note(context, "start")
-    write(f"began {account} {number}")
+    write("began", account=account, number=number)
     with alone_among(f"account {account}", 1):
         note(context, "end")
-    write(f"ended {account} {number}")
+    write("ended", account=account, number=number)
 
 
 @job(max_attempts=20, discard_on=ValueError)
@@ -159,7 +159,7 @@ def step(context: JobContext, grows: int = 0, fails: bool = False) -> None:
     note(context, "start")
     for _ in range(grows):
         added = step.using(batch=context.batch).enqueue()
-        write(f"joined {context.batch} {added.id}")
+        write("joined", batch=context.batch, job=added.id)
     if fails:
         raise ValueError
     note(context, "end")

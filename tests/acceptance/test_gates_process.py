@@ -12,6 +12,7 @@ from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.models import CompletedJob
+from tests import ledger
 from tests.acceptance.jobs import limited, one_at_a_time, ordered, step
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
@@ -50,10 +51,9 @@ def run_with_kills(processes, random, commits: Iterable[list[int]]) -> list[int]
     return ids
 
 
-def lines(processes, word: str) -> list[list[str]]:
-    """Return the lines of the ledger that start with a word."""
-    text = processes.ledger.read_text(encoding="utf-8")
-    return [line.split()[1:] for line in text.splitlines() if line.startswith(f"{word} ")]
+def lines(processes, *events: str) -> list[dict]:
+    """Return the lines of the ledger with one of these events."""
+    return [line for line in ledger.read(processes.ledger) if line["event"] in events]
 
 
 def test_killed_workers_exceed_no_limit(processes):
@@ -81,14 +81,14 @@ def test_killed_workers_keep_the_order_of_each_group(processes):
     ids = run_with_kills(processes, Random(2), in_pairs(jobs))
 
     assert lines(processes, "crowded") == []
-    ended: dict[str, int] = {}
-    for line in processes.ledger.read_text(encoding="utf-8").splitlines():
-        match line.split():
-            case ["began", account, number]:
-                # Once more after a loss, but never before the one in front has ended.
-                assert int(number) in {ended.get(account, -1), ended.get(account, -1) + 1}
-            case ["ended", account, number]:
-                ended[account] = int(number)
+    ended: dict[int, int] = {}
+    for line in lines(processes, "began", "ended"):
+        account, number = line["account"], line["number"]
+        if line["event"] == "began":
+            # Once more after a loss, but never before the one in front has ended.
+            assert number in {ended.get(account, -1), ended.get(account, -1) + 1}
+        else:
+            ended[account] = number
     assert set(ended.values()) == {29}
     processes.check_invariants(ids)
 
@@ -141,8 +141,8 @@ def test_killed_workers_run_callbacks_after_the_whole_batch(processes):
 
     ids = run_with_kills(processes, random, batches())
 
-    for batch_id, job_id in lines(processes, "joined"):
-        members[int(batch_id)].append(int(job_id))
+    for line in lines(processes, "joined"):
+        members[line["batch"]].append(line["job"])
     found = CompletedJob.objects.filter(pk__in=fates).values_list("id", "status")
     assert dict(found) == fates
     check_order(

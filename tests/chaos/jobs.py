@@ -35,7 +35,7 @@ RATE = Limit("rate", per_second=100)
 #: The most polls for the next claim while a process is suspended, at four per second.
 LOOKS_AT_MOST = int(os.environ.get("PGJOBS_CHAOS_LOOKS", "32"))
 
-#: Suspends process $1 until the line $2 is in the ledger $3, or until it has polled $4 times.
+#: Suspends process $1 until a line of the ledger $3 matches $2, or until it has polled $4 times.
 STOP = """
 kill -STOP "$1"
 left=$4
@@ -331,7 +331,7 @@ def work(context: JobContext, seconds: float) -> None:
 
 def stop_own_process(context: JobContext) -> None:
     """Suspend this process, as a paused machine does, until another worker has the job."""
-    following = f"^start {context.id} {context.claims + 1} "
+    following = f'"start".*"job": {context.id}, "claim": {context.claims + 1},'
     arguments = [str(os.getpid()), following, os.environ[VARIABLE], str(LOOKS_AT_MOST)]
     subprocess.run(["sh", "-c", STOP, "stop", *arguments], check=False)
 

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 import psycopg
 
-from tests.chaos.forks import Forked
 from tests.chaos.proxy import Proxy
 from tests.fixtures.workers import PATIENCE, ROOT, Process
 from tests.ledger import VARIABLE
+from tests.rig.forks import Forked
 from tools.machine import command_line
 from tools.postgres import PostgresServer
 

@@ -33,7 +33,7 @@ class Workers:
         self.processes = Processes(
             folder,
             os.environ["DATABASE_URL"],
-            connection=None,
+            None,
             environment={"DJANGO_SETTINGS_MODULE": os.environ["DJANGO_SETTINGS_MODULE"]},
             code=folder,
         )

@@ -33,7 +33,9 @@ class Site:
 
     def _processes(self, code):
         environment = {"DJANGO_SETTINGS_MODULE": os.environ["DJANGO_SETTINGS_MODULE"]}
-        return Processes(code, os.environ["DATABASE_URL"], None, environment, code=code)
+        return Processes(
+            code, os.environ["DATABASE_URL"], None, environment=environment, code=code
+        )
 
     def deploy(self):
         self.workers.pop().send(signal.SIGTERM)

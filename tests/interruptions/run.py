@@ -11,10 +11,10 @@ from time import monotonic, sleep
 from django_pgjobs import enqueue_many
 from django_pgjobs.operations import force_stop
 from django_pgjobs.store.maintenance.upkeep import reap_leases
-from tests.chaos.forks import Forked
 from tests.interruptions import jobs
 from tests.reports.invariant import find_misreports
 from tests.reports.observer import live_workers
+from tests.rig.forks import Forked
 
 STATUS = """
     SELECT status::text FROM jobs_active WHERE id = %(id)s

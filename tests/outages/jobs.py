@@ -27,12 +27,12 @@ app.conf.update(
 
 
 def run(label, *, fails=False):
-    write(f"run {label}")
+    write("run", label=label)
     # See Site.holding_handlers.
     with open(os.environ[VARIABLE]) as ledger:
         fcntl.flock(ledger, fcntl.LOCK_SH)
     if fails:
-        write(f"error {label}")
+        write("error", label=label)
         raise ValueError(label)
     return label
 
@@ -42,7 +42,7 @@ def book(label):
         with connection.cursor() as cursor:
             cursor.execute('INSERT INTO "effects" VALUES (%s)', [label])
     except Error:
-        write(f"error {label}")
+        write("error", label=label)
         raise
     return label
 

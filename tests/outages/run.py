@@ -8,7 +8,7 @@ from time import monotonic, sleep
 
 from django.db import transaction
 
-from tests.fixtures.workers import PATIENCE
+from tests import ledger
 from tests.outages import jobs
 from tests.outages.cases import (
     BEFORE,
@@ -23,6 +23,7 @@ from tests.outages.cases import (
 )
 from tests.outages.verdict import judge
 from tests.outages.workload import PARTITIONS, PARTS, Expected
+from tests.rig.processes import PATIENCE
 
 #: What a failure of these does depends on the job, so each part that sends them has its cases.
 PER_PART = {"claim_jobs", "complete_jobs", "end_attempts"}
@@ -105,7 +106,7 @@ class Round:
             self._stop(self.process)
         elif self._injector.disarm():
             self._check_recovery()
-        events = site.ledger.read_text().splitlines()
+        events = [(line["event"], line["label"]) for line in ledger.read(site.ledger)]
         if problems := list(judge(site.connection, events, self._expected)):
             raise Broken("; ".join(problems))
         return list(self._injector.sent)

@@ -15,11 +15,11 @@ import psycopg
 from django.conf import settings
 from django.core.management import call_command
 
-from tests.chaos.forks import Forked
 from tests.fixtures.workers import Process
 from tests.ledger import VARIABLE
 from tests.outages.cases import MAINTENANCE, WORKER
 from tests.outages.injector import Injector
+from tests.rig.forks import Forked
 from tools.postgres import PostgresServer
 
 SERVER_SETTINGS = {"fsync": False, "full_page_writes": False, "jit": False}

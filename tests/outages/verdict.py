@@ -17,14 +17,14 @@ FROM jobs_completed
 
 
 def judge(connection, events, expectations):
-    """Yield a sentence for each broken promise. ``events`` are the lines of the ledger."""
+    """Yield a sentence for each broken promise. ``events`` are pairs of an event and a label."""
     finished = connection.cursor(row_factory=namedtuple_row).execute(FINISHED).fetchall()
     effects = [label for (label,) in connection.execute("SELECT label FROM effects")]
     for expected in expectations:
         jobs = [job for job in finished if _is_meant(job, expected)]
         problems = [
             *_judge_runs(expected, events),
-            *_judge_jobs(expected, jobs, events.count(f"error {expected.label}")),
+            *_judge_jobs(expected, jobs, events.count(("error", expected.label))),
             *_judge_results(expected, jobs, effects.count(expected.label)),
         ]
         yield from (f"{expected.label!r} {problem}" for problem in problems)
@@ -37,11 +37,11 @@ def _is_meant(job, expected):
 
 
 def _judge_runs(expected, events):
-    run = f"run {expected.label}"
+    run = ("run", expected.label)
     runs = events.count(run)
     if runs != (max(runs, 1) if expected.runs is None else expected.runs):
         yield f"ran {runs} times"
-    elif expected.after and f"run {expected.after}" not in events[: events.index(run)]:
+    elif expected.after and ("run", expected.after) not in events[: events.index(run)]:
         yield f"ran before {expected.after!r}"
 
 

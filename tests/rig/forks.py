@@ -24,7 +24,7 @@ class Forked:
         os.environ.update({name: environment[name] for name in environment.keys() - {VARIABLE}})
         log.touch()
         context = multiprocessing.get_context("forkserver")
-        context.set_forkserver_preload(["tests.chaos.preloaded", __name__])
+        context.set_forkserver_preload(["tests.rig.preloaded", __name__])
         self._process = context.Process(target=_run, args=(command, environment, log))
         self._process.start()
         self.pid = self._process.pid
