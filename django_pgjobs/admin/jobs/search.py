@@ -1,7 +1,7 @@
 """The job list's search syntax. It reads what people type or paste: ids, URLs, logs, errors.
 
-``parse`` first looks for something that was pasted whole: a list of ids, an admin URL, a log line,
-an error, or the text of an alert. Any other text is split into terms, of three kinds:
+``parse`` first looks for something that was pasted whole: a list of ids, an admin URL, a log line
+or an error. Any other text is split into terms, of three kinds:
 
 - A *prefixed* term, such as ``queue:email``, names what to search. Most prefixes stand for a
   column.
@@ -28,7 +28,7 @@ from django.db.models import Q
 from ...operations.job_names import with_former_names
 from ...operations.typed_tenants import read_tenant
 from ...states import JobStatus
-from ...utils.parsing import ParseError, parse_datetime, parse_id
+from ...utils.parsing import ParseError, parse_datetime, parse_id, parse_ids
 from ...utils.translation import gettext as _
 from ..common.base import BIGINT, is_storable
 from . import search_patterns as patterns
@@ -62,18 +62,10 @@ _PREFIX_TERMS: Final[dict[str, Callable[[str], Term]]] = {
     "text": Text,
     "schedule": ScheduleName,
 }
-#: Other names for the prefixes, including the names of their columns.
-_ALIASES: Final = {column: prefix for prefix, column in _PREFIX_COLUMNS.items()} | {
-    "ids": "id",
-    "job_id": "id",
-    "pk": "id",
-    "name": "job",
-    "state": "status",
-    "tags": "tag",
-}
+_COLUMN_PREFIXES: Final = {column: prefix for prefix, column in _PREFIX_COLUMNS.items()}
 
-#: With these names, ``queue=email`` may mean the column, as in a log line, or an argument.
-_LOG_PREFIXES: Final = frozenset({"id", "job", "queue", "tenant", "batch", "status"})
+#: An argument with one of these names may also mean the job's own id, as in a log line.
+_ID_NAMES: Final = frozenset({"id", "job_id"})
 
 #: More words than this are a sentence, which is searched for as a whole.
 _WORDS_AT_MOST: Final = 3
@@ -139,7 +131,7 @@ class Search:
         columns = []
         for lookup, value in self.columns.items():
             shown = ", ".join(map(str, value)) if lookup == ID_LOOKUP else value
-            columns.append(f"{_ALIASES[lookup]}:{shown}")
+            columns.append(f"{_COLUMN_PREFIXES[lookup]}:{shown}")
         return [*columns, *map(str, self.terms)]
 
 
@@ -162,9 +154,6 @@ def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
     if error := _read_error(original_text.strip()):
         by_id = Search({ID_LOOKUP: mentioned_ids}) if mentioned_ids else None
         return Search(terms=(error,), by_id=by_id)
-    if problem_search := _read_problem(text):
-        return problem_search
-    text = patterns.PREFIX_WITHOUT_COLON.sub(r"\1:", text)
     return _read_terms(text, mentioned_ids, tenants)
 
 
@@ -207,31 +196,30 @@ def _find_mentioned_ids(text: str) -> tuple[int, ...]:
 
 def _parse_ids(texts: list[str]) -> tuple[int, ...]:
     """Return the valid ids among the texts, without duplicates."""
-    if len(texts) > _IDS_AT_MOST:
-        raise SearchError(_("The search is too long. Use fewer ids or terms."))
     ids = []
     for text in texts:
         # A number that can't be an id may still be an argument or part of an error.
         with suppress(ParseError):
             ids.append(parse_id(text))
-    return tuple(dict.fromkeys(ids))
+    return _limit_ids(ids)
 
 
 def _read_id_list(text: str) -> tuple[int, ...]:
-    """Return the ids if the text has nothing else, such as ``job #1,317`` or ``17, 18``."""
-    match = patterns.ID_LIST.fullmatch(text)
-    numbers = match[1].rstrip(",;. ") if match else ""
-    parts = re.split(r"[,;\s]+", numbers)
-    as_several_ids = parts if all(re.fullmatch(patterns.NUMBER, part) for part in parts) else []
-    if not re.fullmatch(patterns.NUMBER_WITH_SEPARATORS, numbers):
-        return _parse_ids(as_several_ids)
-    # The separators may be thousands separators. "101,102" and "17 123" can be one id or two, so
-    # search for both readings. But nobody lists 1 and 317 as "1,317".
-    have_same_length = len({len(part.lstrip("#")) for part in parts}) == 1
-    as_one_id = re.sub(r"\D", "", numbers)
-    if " " in numbers or have_same_length:
-        return _parse_ids([as_one_id, *as_several_ids])
-    return _parse_ids([as_one_id])
+    """Return the ids if the text has nothing else, such as ``#1317`` or ``17, 18``."""
+    if not patterns.ID_LIST.fullmatch(text):
+        return ()
+    # Try one id first, because a list refuses "1,317" as ambiguous.
+    with suppress(ParseError):
+        return (parse_id(text),)
+    with suppress(ParseError):
+        return _limit_ids(parse_ids(text))
+    return ()
+
+
+def _limit_ids(ids: list[int]) -> tuple[int, ...]:
+    if len(ids) > _IDS_AT_MOST:
+        raise SearchError(_("The search is too long. Use fewer ids or terms."))
+    return tuple(dict.fromkeys(ids))
 
 
 def _read_url(url_match: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
@@ -255,29 +243,10 @@ def _read_error(text: str) -> Error | None:
     is_traceback = bool(frame_start)
     match = patterns.EXCEPTION.search(end) if is_traceback else patterns.EXCEPTION.match(end)
     # "Queue: email" looks like an exception, but is a prefix with its value.
-    if match is None or (not is_traceback and _canonical_prefix(match[1]) in _PREFIXES):
+    if match is None or (not is_traceback and match[1].lower() in _PREFIXES):
         return None
     # Without the module, because a traceback doesn't always print the one that is stored.
     return Error(end[match.start(1) :])
-
-
-def _read_problem(text: str) -> Search | None:
-    """Return the search for the jobs that the text of a problem or an alert is about."""
-    if dead := patterns.DEAD_JOBS_PROBLEM.search(text):
-        job_name, error_class = dead.groups()
-        columns = {"job_name": job_name, "status": JobStatus.DEAD.value}
-        return Search(columns, terms=(Error(error_class),) if error_class else ())
-    for column, pattern in (
-        ("job_name", patterns.JOB_NAME_PROBLEM),
-        ("queue_name", patterns.QUEUE_PROBLEM),
-    ):
-        if match := pattern.search(text):
-            return Search({column: match[1]})
-    return None
-
-
-def _canonical_prefix(name: str) -> str:
-    return _ALIASES.get(name.lower(), name.lower())
 
 
 @dataclass(slots=True)
@@ -305,12 +274,11 @@ class _TermCollector:
         """Add a match of ``patterns.TERM``, whose comment explains the groups."""
         value = next(term[group] for group in patterns.VALUE_GROUPS if term[group] is not None)
         name = term["name"] or ""
-        prefix = _canonical_prefix(name)
+        prefix = name.lower()
         looks_prefixed = term["sign"] == ":" and prefix in _PREFIXES and bool(value.strip())
-        # Neither `"name": 7` in JSON nor "could not find key: x" in a sentence has a prefix.
-        is_json_key = bool(term["quote"])
+        # A sentence such as "could not find key: x" has no prefix.
         is_in_sentence = bool(term["space"]) and len(self.words) > 1
-        if looks_prefixed and not is_json_key and not is_in_sentence:
+        if looks_prefixed and not is_in_sentence:
             self._add_prefixed(prefix, value)
             return
         self.unprefixed_texts.append(term[0].strip())
@@ -335,20 +303,17 @@ class _TermCollector:
             self.prefixed_terms.append(_PREFIX_TERMS[prefix](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
-        """Add a term such as ``order_id=7``. A name like ``queue`` may also mean that column."""
+        """Add a term such as ``order_id=7``."""
         name = term["name"]
-        column = _read_as_column(name, value)
+        job_ids = _parse_ids([value]) if name.lower() in _ID_NAMES else ()
         if term["sign"] == ":":
             # The name may be a mistyped prefix. Say so if the search finds nothing.
             self.hint = _(
                 "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
             ) % {"text": term[0].strip(), "words": ", ".join(f"{prefix}:" for prefix in _PREFIXES)}
-        elif column is None:
+        elif not job_ids:
             self.needs_payloads = True
-        values = [value]
-        if term["items"]:
-            values = [element.strip(" \"'") for element in value.split(",")]
-        self.unprefixed_terms += [Argument(name, element, column) for element in values]
+        self.unprefixed_terms.append(Argument(name, value, job_ids))
 
     def build_search(self, text: str) -> Search:
         """Return the search for the collected terms. ``text`` is the text that had them."""
@@ -375,18 +340,6 @@ class _TermCollector:
             # No term was recognized, so search for the text as it is.
             return Search(terms=(Text(text),))
         return search
-
-
-def _read_as_column(name: str, value: str) -> tuple[str, Any] | None:
-    """Return the lookup and the value that ``name=value`` means if it comes from a log line."""
-    prefix = _canonical_prefix(name)
-    if prefix not in _LOG_PREFIXES:
-        return None
-    column = _PREFIX_COLUMNS[prefix]
-    try:
-        return column, _parse_value(column, value)
-    except SearchError:
-        return None
 
 
 def _read_terms(

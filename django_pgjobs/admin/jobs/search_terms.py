@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from django.db.models import Exists, F, Model, OuterRef, Q, TextField, Value
 from django.db.models.functions import Concat
@@ -98,16 +98,15 @@ class Error:
 class Argument:
     """An argument's value, or one item of a list. Dots in the name lead into a dict.
 
-    ``queue=email`` may also mean the job's own queue. ``column`` is then that lookup with its
-    value, ``("queue_name", "email")``, and a job may match either.
+    ``id=7`` may also mean the job's own id. ``job_ids`` is then ``(7,)``, and either may match.
     """
 
     name: str
     value: str
-    column: tuple[str, Any] | None = None
+    job_ids: tuple[int, ...] = ()
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
-        condition = Q(self.column) if self.column else Q(pk__in=[])
+        condition = Q(pk__in=self.job_ids)
         if not shows_payloads:
             return condition
         if self.name == "task_id":
