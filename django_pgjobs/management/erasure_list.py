@@ -2,9 +2,8 @@
 
 Messages name lines by their numbers, which keeps personal data out of logs.
 
-A *heading* is the name of a column, such as "Email". A *title* is a line above the first heading,
-such as the name of the export. A *placeholder* stands for an empty cell, such as "n/a". None of
-these is erased, unless the operator confirms the line with ``--confirm-line``.
+A *heading* is the name of a column, such as "Email". A *placeholder* stands for an empty cell,
+such as "n/a". Neither is erased, unless the operator confirms the line with ``--confirm-line``.
 """
 
 from __future__ import annotations
@@ -38,40 +37,28 @@ class ErasureList(NamedTuple):
     """The lines of a list, by number.
 
     Attributes:
-        persons: all texts, including the titles.
+        entries: the texts to erase.
         skipped: headings and placeholders.
-        titles: the texts above a heading.
         confirmed: the lines that the operator has confirmed to be a person's data.
     """
 
-    persons: dict[int, Person]
+    entries: dict[int, Person]
     skipped: list[int]
-    titles: list[int]
     confirmed: Collection[int] = ()
-
-    @property
-    def entries(self) -> dict[int, Person]:
-        """The lines to erase."""
-        return {key: person for key, person in self.persons.items() if key not in self.titles}
 
 
 def parse_erasure_list(
-    lines: list[str],
-    *,
-    is_typed: bool,
-    confirmed: Collection[int] = (),
-    may_be_empty: bool = False,
+    lines: list[str], *, confirmed: Collection[int] = (), may_be_empty: bool = False
 ) -> ErasureList:
-    """Sort the lines into texts to erase, titles, and headings or placeholders.
+    """Sort the lines into texts to erase, and headings or placeholders.
 
     Args:
-        is_typed: the operator has typed the lines at a terminal, so none of them is a title.
         confirmed: the line numbers given with ``--confirm-line``.
-        may_be_empty: accept a list without any text. One with nothing but titles is still refused.
+        may_be_empty: accept a list without any text.
 
     Raises:
-        CommandError: the list is empty, has several columns, has an invalid text, or lacks a
-            confirmed line.
+        CommandError: the list is empty, has several columns, a title or an invalid text, or lacks
+            a confirmed line.
     """
     texts = dict(_read_column(lines))
     if missing := set(confirmed).difference(texts):
@@ -80,18 +67,26 @@ def parse_erasure_list(
     headings = [number for number, text in unconfirmed.items() if _HEADING.fullmatch(text)]
     placeholders = [number for number, text in unconfirmed.items() if _PLACEHOLDER.fullmatch(text)]
     skipped = sorted(headings + placeholders)
-    persons = {
+    entries = {
         number: _parse_person(number, texts[number]) for number in texts if number not in skipped
     }
-    titles = []
-    if headings and not is_typed:
-        # An unconfirmed line above the first heading is a title, unless it has an email address.
-        above = [number for number in persons if number < headings[0]]
-        titles = [number for number in above if number in unconfirmed and "@" not in texts[number]]
-    has_no_entries = len(persons) == len(titles)
-    if has_no_entries and (titles or not may_be_empty):
+    # A line above the first heading may be a title, such as the name of the export.
+    for number in range(min(headings, default=0)):
+        if number in entries and number in unconfirmed and "@" not in texts[number]:
+            raise refuse_lines({number: "is above the heading"})
+    if not (entries or may_be_empty):
         raise CommandError("Standard input has no text to erase.")
-    return ErasureList(persons, skipped, titles, confirmed)
+    return ErasureList(entries, skipped, confirmed)
+
+
+def refuse_lines(problems: dict[int, str]) -> CommandError:
+    """Return the error for lines that may not be a person's data, given each line's problem."""
+    numbers = sorted(problems)
+    sentences = " ".join(f"Line {number} {problems[number]}." for number in numbers)
+    return CommandError(
+        f"{sentences} Nothing was changed. Remove a heading, a title or a total from the list. "
+        f"Confirm a line that names a person, as in --confirm-line {numbers[0]}."
+    )
 
 
 def refuse_columns(number: int) -> CommandError:

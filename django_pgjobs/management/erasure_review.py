@@ -5,20 +5,17 @@ has every heading in every language. So a line is judged by the jobs that it mat
 suspicious if it is unlike the other lines, such as a word in a list of email addresses, and it
 matches jobs that neither the ordinary lines nor the command's other options select.
 
-Lines are identified by their numbers. A list's ``entries`` are the lines to erase. Its ``titles``
-are the lines above its heading, which are skipped. Each line's text is wrapped in a ``Person``,
-which describes whose data to search for. An address is always an email address.
+Lines are identified by their numbers. Each line's text is wrapped in a ``Person``, which describes
+whose data to search for. An address is always an email address.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import cached_property
 from typing import Final
 from unicodedata import normalize
-
-from django.core.management.base import CommandError
 
 from ..conf import first_shard
 from ..operations.actions.erasure import Person, find_matches, find_selected
@@ -26,7 +23,7 @@ from ..operations.privacy.addressees import find_addressees
 from ..operations.privacy.task_search import CELERY_RESULT
 from ..operations.privacy.texts import EMAIL_ADDRESS, Subject
 from ..shards import on_shard
-from .erasure_list import ErasureList, refuse_columns
+from .erasure_list import ErasureList, refuse_columns, refuse_lines
 
 #: A word with a digit, a phone number or an IBAN.
 _ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
@@ -53,23 +50,15 @@ class ListReview:
         self._list = erasure_list
         self._other_persons = other_persons
         self._aliases = aliases
-        self.matches = self._find_matches_by_line(erasure_list.persons)
+        self.matches = self._find_matches_by_line(erasure_list.entries)
         self.unmatched = [number for number in erasure_list.entries if not self.matches[number]]
-
-    def check_titles(self) -> None:
-        """Refuse a line above the heading, if skipping it changes what is erased."""
-        selected = self._combined_matches(self._list.entries)
-        for number in self._list.titles:
-            if extra := self.matches[number] - selected:
-                problem = f"is above the heading, but only it matches {len(extra):,} jobs"
-                raise _refusal({number: problem})
 
     def check_columns(self) -> None:
         """Refuse a line that matches nothing only because it has more than an address."""
         # Such a line probably has several columns, as in "Ann Lee ann@example.com".
         addresses = {}
         for number in self.unmatched:
-            text = self._list.persons[number].text or ""
+            text = self._list.entries[number].text or ""
             if (address := EMAIL_ADDRESS.search(text)) and address[0] != text:
                 addresses[number] = Person(text=address[0])
         for number, matches in self._find_matches_by_line(addresses).items():
@@ -88,13 +77,14 @@ class ListReview:
                     "that are not on the list"
                 )
         if problems:
-            raise _refusal(problems)
+            raise refuse_lines(problems)
 
     def _find_added_matches(self, numbers: list[int]) -> dict[int, set[Match]]:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
         # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
         # heading, may match the same jobs, and would then hide each other.
-        ordinary_matches = self._combined_matches(self._list.entries.keys() - numbers)
+        ordinary_lines = self._list.entries.keys() - numbers
+        ordinary_matches = {match for number in ordinary_lines for match in self.matches[number]}
         added = {}
         for number in numbers:
             extra = self.matches[number] - ordinary_matches
@@ -128,9 +118,6 @@ class ListReview:
                     if len(addresses) > 1:
                         return True
         return False
-
-    def _combined_matches(self, numbers: Iterable[int]) -> set[Match]:
-        return {match for number in numbers for match in self.matches[number]}
 
     def _find_matches_by_line(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
         """Search all shards, and return what each line matches, by line number."""
@@ -187,12 +174,3 @@ def _is_id(text: str) -> bool:
 
 def _is_long_id(text: str) -> bool:
     return _is_id(text) and sum(map(str.isdigit, text)) >= _DIGITS_OF_LONG_ID
-
-
-def _refusal(problems: dict[int, str]) -> CommandError:
-    numbers = sorted(problems)
-    sentences = " ".join(f"Line {number} {problems[number]}." for number in numbers)
-    return CommandError(
-        f"{sentences} Nothing was changed. Remove a heading, a title or a total from the list. "
-        f"Confirm a line that names a person, as in --confirm-line {numbers[0]}."
-    )

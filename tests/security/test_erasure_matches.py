@@ -328,14 +328,14 @@ class TestLists:
 
     @pytest.mark.parametrize(
         "text",
-        ["Email\n@", '"Email"\n"@"', "Email;\n;\n@;", "May list\n\nEMAIL\n@", "Name\nAnn Lee"],
+        ["Email\n@", '"Email"\n"@"', "Email;\n;\n@;", "@\n\nEMAIL", "Name\nAnn Lee"],
     )
     def test_a_heading_is_skipped(self, erase_list, text):
         assert erase_list(text) == 1
 
     @pytest.mark.parametrize(
         "text",
-        ["Sale\nName\nAnn Lee", "Name,Note\nAnn Lee,x", "Ann;@"],
+        ["Sale\nName\nAnn Lee", "May list\n\nEMAIL\n@", "Name,Note\nAnn Lee,x", "Ann;@"],
     )
     def test_a_doubtful_line_stops_the_erasure(self, erase_list, text):
         with pytest.raises(CommandError, match="Line 1"):

@@ -12,7 +12,6 @@ erase other people's jobs.
 from __future__ import annotations
 
 import re
-import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -145,7 +144,7 @@ class Command(ShardCommand):
             review = ListReview(erasure_list, other_persons, aliases)
         except (DatabaseError, OperationError, ShardUnavailable):
             # Without the search, go on only if no line needs a review.
-            if unchecked_lines := erasure_list.titles + find_lines_to_check(erasure_list):
+            if unchecked_lines := find_lines_to_check(erasure_list):
                 numbers = ", ".join(map(str, unchecked_lines))
                 self.warn(
                     f"Nothing was changed, because these lines can't be checked: {numbers}. "
@@ -154,9 +153,8 @@ class Command(ShardCommand):
                 raise
             # The erasure itself reports the error, after it has erased what it can reach.
             return list(persons_by_line.values())
-        review.check_titles()
-        for number in sorted(erasure_list.skipped + erasure_list.titles):
-            self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
+        for number in erasure_list.skipped:
+            self.warn(f"Line {number} is a heading or a placeholder, and is skipped.")
         for number in persons_by_line:
             # ``style_func=str`` prints it without the color of an error.
             self.stderr.write(
@@ -328,9 +326,7 @@ def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | 
         return None
     prompt = "Texts to erase, one per line. End with an empty line:"
     lines = read_lines(prompt, until_empty_line=True)
-    return parse_erasure_list(
-        lines, is_typed=sys.stdin.isatty(), confirmed=confirmed, may_be_empty=may_be_empty
-    )
+    return parse_erasure_list(lines, confirmed=confirmed, may_be_empty=may_be_empty)
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
