@@ -8,9 +8,7 @@ from functools import lru_cache
 from typing import Final
 
 from ..exceptions import InvalidSchedule
-from ..utils.parsing import ParseError, parse_time_zone
 from ..utils.parsing.suggestions import nearest
-from .dialects import Translation, translate
 from .fields import FIELDS, CronError, normalize_fields
 from .intervals import read_interval
 
@@ -26,15 +24,13 @@ SHORTCUTS: Final = {
 
 _MAX_LENGTH: Final = 500
 _USUAL_FIELDS: Final = 5
-_OTHER_SCHEDULER: Final = (
-    "it looks like a line from another scheduler. Here, minutes come first, optional seconds come "
-    "last, and there is no year field."
+_LAYOUT: Final = (
+    "Minutes come first, optional seconds come last, and Sunday is 0 or 7, so a line from Spring, "
+    "Quartz or AWS must be rewritten. No year or command may follow, and a time zone comes first, "
+    "as in 'CRON_TZ=UTC 0 6 * * *'."
 )
 _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u201e "
 _ZONE: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) (.*)", re.IGNORECASE)
-_AWS: Final = re.compile(r"cron ?\((.*)\)", re.IGNORECASE)
-_ZONE_LIKE: Final = re.compile(r"[A-Z]{1,5}|(?i:utc|gmt) ?[+-][\d:]+|[A-Z]\w+/[A-Z]\w+")
-_FIELD_LIKE: Final = re.compile(r"[\d*?]|(sun|mon|tue|wed|thu|fri|sat)\b", re.IGNORECASE)
 
 #: croniter's random fields and Jenkins's hashed ones, such as R or H(0-10).
 _RANDOM: Final = re.compile(r"(^|[ ,])[rh]($|[ ,(/])", re.IGNORECASE)
@@ -59,7 +55,7 @@ def read_expression(expression: str) -> tuple[str, str | None]:
         zone = match[1].strip(_QUOTES)
         text = match[2].strip(_QUOTES)
     try:
-        normalized = _normalize(text, zone_prefix(zone))
+        normalized = _normalize(text)
     except CronError as error:
         raise invalid(expression, error) from None
     return normalized, zone
@@ -70,11 +66,6 @@ def split_cron_fields(normalized: str) -> list[str]:
     return SHORTCUTS.get(normalized.lower(), normalized).lower().replace("?", "*").split()
 
 
-def zone_prefix(zone: str | None) -> str:
-    """Return the text that sets a time zone at the start of an expression."""
-    return f"CRON_TZ={zone} " if zone else ""
-
-
 def invalid(expression: object, problem: object) -> InvalidSchedule:
     """Return the error for an invalid expression."""
     return InvalidSchedule(f"The cron expression {expression!r} is invalid: {problem}")
@@ -82,11 +73,8 @@ def invalid(expression: object, problem: object) -> InvalidSchedule:
 
 # The scheduler reads the expression of each due schedule, and many tenants have the same one.
 @lru_cache(maxsize=1024)
-def _normalize(text: str, prefix: str) -> str:
-    """Return the text to store for a shortcut, an interval or a cron line, or raise CronError.
-
-    ``prefix`` is the line's ``CRON_TZ=…``, which the suggestions in error messages repeat.
-    """
+def _normalize(text: str) -> str:
+    """Return the text to store for a shortcut, an interval or a cron line, or raise CronError."""
     if text.lower() in SHORTCUTS:
         return text
     if (interval := read_interval(text)) is not None:
@@ -100,41 +88,22 @@ def _normalize(text: str, prefix: str) -> str:
         raise CronError(f"it has the character {odd!a}, which is not ASCII.")
     if _RANDOM.search(text):
         raise CronError("random (R) and hashed (H) fields are not allowed. Use jitter instead.")
-    if match := _AWS.fullmatch(text):
-        lines = [
-            translation
-            for translation in translate(match[1].split())
-            if translation.system == "AWS"
-        ]
-        problem = (
-            _suggest_translations(lines, prefix)
-            or "remove cron(…) and the year. Sunday is 0 here."
-        )
-        raise CronError(f"{problem} AWS uses UTC, unless the schedule names a time zone.")
-    if len(text.split()) < _USUAL_FIELDS or text.startswith("@"):
-        raise CronError(_explain_short_line(text.split()))
-    return _normalize_line(text.split(), prefix)
+    fields = text.split()
+    if len(fields) < _USUAL_FIELDS or text.startswith("@"):
+        raise CronError(_explain_short_line(fields))
+    return _normalize_line(fields)
 
 
-def _normalize_line(fields: Sequence[str], prefix: str) -> str:
-    """Normalize five or more fields, or raise CronError with the most helpful explanation."""
-    problem = f"it has {len(fields)} fields. Use five, or six with seconds last."
-    if len(fields) <= len(FIELDS):
-        try:
-            return normalize_fields(fields)
-        except CronError as error:
-            problem = str(error)
-    if translations := translate(fields):
-        raise CronError(_suggest_translations(translations, prefix))
-    if len(fields) > _USUAL_FIELDS and "?" in {fields[3], fields[5]}:
-        # A ? in these positions means that the line starts with seconds. It could not be
-        # translated, so report what is wrong with the five fields after them.
-        try:
-            normalize_fields(fields[1:6])
-        except CronError as error:
-            problem = f"Also, {error}"
-        raise CronError(f"{_OTHER_SCHEDULER} {problem}")
-    raise CronError(_explain_ending(fields, prefix) or problem)
+def _normalize_line(fields: Sequence[str]) -> str:
+    """Normalize five or more fields. An error about a longer line also explains our layout."""
+    if len(fields) > len(FIELDS):
+        raise CronError(f"it has {len(fields)} fields, not five or six. {_LAYOUT}")
+    try:
+        return normalize_fields(fields)
+    except CronError as error:
+        if len(fields) > _USUAL_FIELDS:
+            raise CronError(f"{error} {_LAYOUT}") from None
+        raise
 
 
 def _explain_short_line(fields: Sequence[str]) -> str:
@@ -151,42 +120,3 @@ def _explain_short_line(fields: Sequence[str]) -> str:
         "it needs five fields with spaces between them (minute, hour, day of the month, month and "
         f"day of the week), but has {len(fields)}. For example, '30 6 * * *' is every day at 6:30."
     )
-
-
-def _suggest_translations(translations: Sequence[Translation], prefix: str) -> str:
-    """Return the error text that suggests our equivalents of another scheduler's line."""
-    if not translations:
-        return ""
-    lines = " or ".join(
-        f"{prefix + translation.expression!r} (if it is from {translation.system})"
-        for translation in translations
-    )
-    differences = []
-    if years := translations[0].years:
-        differences.append(f"in every year, not only in {years}")
-    if translations[0].needs_both_days:
-        differences.append("when either day field matches, not only when both do")
-    if differences:
-        when = ", and ".join(differences)
-        return f"{_OTHER_SCHEDULER} It has no equivalent: {lines} would run {when}."
-    return f"{_OTHER_SCHEDULER} Write {lines}."
-
-
-def _explain_ending(fields: Sequence[str], prefix: str) -> str:
-    """Explain a line that has a time zone after the five fields, or a command as in a crontab."""
-    rest = " ".join(fields[_USUAL_FIELDS:])
-    if not re.search("[a-z]", rest, re.IGNORECASE) or _FIELD_LIKE.match(rest):
-        return ""
-    try:
-        expression = normalize_fields(fields[:_USUAL_FIELDS])
-    except CronError as error:
-        return str(error)
-    name = re.sub("^(CRON_)?TZ=", "", rest.strip("()[]"))
-    try:
-        prefix = zone_prefix(parse_time_zone(name).key)
-        problem = "the time zone comes first"
-    except ParseError as error:
-        if _ZONE_LIKE.fullmatch(name):
-            return f"it ends with {rest!r}, but a time zone comes first, after CRON_TZ=. {error}"
-        problem = "a schedule runs a job, not a command"
-    return f"it ends with {rest!r}, but {problem}. Write {prefix + expression!r}."

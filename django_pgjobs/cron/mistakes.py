@@ -9,9 +9,8 @@ from typing import Final
 from ..exceptions import InvalidSchedule
 from ..utils.translation import gettext as _
 from .day_fields import is_either_day_enough
-from .dialects import translate
-from .expressions import read_expression, split_cron_fields, zone_prefix
-from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
+from .expressions import read_expression, split_cron_fields
+from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, CronError, Field, normalize_fields
 from .intervals import read_interval
 
 _DAYS_IN_WEEK: Final = len(WEEKDAY.cycle)
@@ -21,15 +20,20 @@ _UNITS: Final = {SECOND: "s", MINUTE: "m", HOUR: "h", DAY: "d"}
 def find_mistakes(expression: str) -> list[str]:
     """Return a warning for each likely mistake. An invalid expression has none."""
     try:
-        normalized, zone = read_expression(expression)
+        normalized, _zone = read_expression(expression)
     except InvalidSchedule:
         return []
     if read_interval(normalized):
         return []
     fields = split_cron_fields(normalized)
     # If the line is from another scheduler, the other checks would look at the wrong fields.
-    if warnings := list(_dialect_warnings(normalized.split(), zone_prefix(zone))):
-        return warnings
+    if _seems_to_start_with_seconds(normalized.split()):
+        text = _(
+            "The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s."
+        )
+        text %= {"second": fields[-1].replace("*", "0-59"), "minute": fields[0]}
+        advice = _("If the line is from Spring or Quartz, which put seconds first, rewrite it.")
+        return [f"{text} {advice}"]
     return [*_step_warnings(fields), *_minute_warnings(fields), *_day_warnings(fields)]
 
 
@@ -39,34 +43,24 @@ def even_step(field: Field, text: str) -> int | None:
     return int(match[1]) if match and len(field.cycle) % int(match[1]) == 0 else None
 
 
-def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
-    """Warn of a six-field line that seems to have its seconds first, as in Spring or Quartz."""
+def _seems_to_start_with_seconds(fields: Sequence[str]) -> bool:
+    """Return whether a line has six fields, and is probably from Spring or Quartz."""
     if len(fields) < len(FIELDS) or set(fields) == {"*"}:
-        return
+        return False
     first, _hour, day, _month, weekday, last = fields
+    if last == "*":
+        # Few jobs are meant to run in every second of some minutes.
+        return True
+    try:
+        normalize_fields(fields[1:])
+    except CronError:
+        return False
     # Spring's lines begin with second 0, and may end with weekdays, which pass for seconds here.
     starts_like_spring = first == "0" and weekday == "*"
     is_ordinary_second_zero = day == "*" and last == "0"
     # A step of more than three is likely to be meant as seconds.
     has_large_step = re.search(r"/(?![123]\b)", last)
-    may_end_with_weekdays = starts_like_spring and not (is_ordinary_second_zero or has_large_step)
-    runs_every_second = last == "*"
-    if not (runs_every_second or may_end_with_weekdays):
-        return
-    translations = translate(fields)
-    if not (runs_every_second or translations):
-        return
-    text = _("The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s.")
-    sentences = [text % {"second": last.replace("*", "0-59"), "minute": first}]
-    for translation in translations:
-        values = {"system": translation.system, "expression": prefix + translation.expression}
-        if translation.needs_both_days:
-            text = _("If the line is from %(system)s, it has no equivalent here.")
-            sentences += [text % values, _either_day()]
-        else:
-            text = _("If the line is from %(system)s, write '%(expression)s' instead.")
-            sentences.append(text % values)
-    yield " ".join(sentences)
+    return starts_like_spring and not (is_ordinary_second_zero or has_large_step)
 
 
 def _step_warnings(fields: Sequence[str]) -> Iterator[str]:
@@ -114,13 +108,10 @@ def _day_warnings(fields: Sequence[str]) -> Iterator[str]:
     if not is_either_day_enough(day, weekday):
         return
     span = re.fullmatch(r"(\d+)-(\d+)", day)
+    rule = _("A run is due when either the day of the month or the day of the week matches.")
     if day.startswith("*") or weekday.startswith("*"):
         other = _("Debian's cron requires both to match, because one of them starts with *.")
-        yield f"{_either_day()} {other}"
+        yield f"{rule} {other}"
     elif span and int(span[2]) - int(span[1]) + 1 == _DAYS_IN_WEEK:
         advice = _("For the first Monday of the month, use * and 1#1.")
-        yield f"{_either_day()} {advice}"
-
-
-def _either_day() -> str:
-    return _("A run is due when either the day of the month or the day of the week matches.")
+        yield f"{rule} {advice}"

@@ -87,23 +87,10 @@ def test_two_different_zones_are_rejected():
 @pytest.mark.parametrize(
     ("expression", "values"),
     [
-        ("0 0 12 * * ?", "'0 12 * * *'"),
-        ("0 0 9 * * MON-FRI", "'0 9 * * MON-FRI'"),
-        ("15 30 6 * * 1", "'30 6 * * 1 15'"),
-        ("0 0 12 ? * 2", "'0 12 * * 2'…Spring…'0 12 * * 1'…Quartz"),
-        ("0 15 10 ? * 6#3 2027", "'15 10 * * 5#3'…2027"),
-        ("0 15 10 ? * 6L *", "'15 10 * * L5'"),
-        ("0 0 0 13 * FRI", "'0 0 13 * FRI'…either"),
-        ("0 15 10 L-2 * ?", "seconds…'l-2'…day of the month"),
-        ("cron(0 18 ? * 2-6 *)", "'0 18 * * 1-5'…UTC"),
-        ("0 6 * * * /usr/bin/backup --all", "'/usr/bin/backup --all'…'0 6 * * *'"),
-        ("0 30 9 * * */2", "'30 9 * * 1,3,5,0'"),
-        ("0 30 9 ? * MON/2", "'30 9 * * 1,3,5,0'…Spring"),
-        ("0 9 * * 1-5 UTC", "'CRON_TZ=UTC 0 9 * * 1-5'"),
-        ("0 9 * * 1-5 (europe/berlin)", "'CRON_TZ=Europe/Berlin 0 9 * * 1-5'"),
-        ("TZ=UTC 0 0 12 * * ?", "'CRON_TZ=UTC 0 12 * * *'"),
-        ("TZ=UTC 0 6 * * * backup", "'CRON_TZ=UTC 0 6 * * *'"),
-        ("30 9 * * 1 2027", "'30 9 * * 1'…2027"),
+        ("0 0 9 * * MON-FRI", "'mon'…second…Spring"),
+        ("0 15 10 ? * 6#3 2027", "7 fields…Quartz"),
+        ("0 6 * * * /usr/bin/backup --all", "7 fields…command"),
+        ("0 9 * * 1-5 UTC", "'utc'…CRON_TZ="),
         ("0 24 * * *", "'24'…hour…0 to 23"),
         ("0 0 * * 1#6", "'1#6'…day of the week"),
         ("*/0 * * * *", "'*/0'…minute"),
@@ -119,10 +106,6 @@ def test_two_different_zones_are_rejected():
         ("0 0 * * 8", "'8'…day of the week"),
         ("? 0 * * *", "'?'…minute"),
         ("H 0 * * *", "jitter"),
-        ("00 0 12 ? * L *", "'0 12 * * 6'"),
-        ("0 0 12 ? * 2-6/2 *", "'0 12 * * 1-5/2'"),
-        ("0 0 12 * * MON *", "'0 12 * * MON'"),
-        ("cron(0 18 1 * ? *)", "'0 18 1 * *'"),
         ("@every 3661d", "ten years"),
         ("@every 1d from 2027-02-30", "'2027-02-30'"),
         ("@every 5", "unit"),
@@ -131,7 +114,7 @@ def test_two_different_zones_are_rejected():
         ("@every 1d from tomorrow", "'tomorrow'"),
     ],
 )
-def test_an_error_names_the_cause_or_the_equivalent(expression, values):
+def test_an_error_names_the_cause(expression, values):
     with pytest.raises(InvalidSchedule) as caught:
         ScheduleOptions(cron=expression)
 
@@ -142,13 +125,12 @@ def test_an_error_names_the_cause_or_the_equivalent(expression, values):
 @pytest.mark.parametrize(
     ("expression", "value"),
     [
-        ("0 */5 * * * *", "'*/5 * * * *'"),
-        ("0 0 6 * * *", "'0 6 * * *'"),
-        ("*/10 * * * * *", "'* * * * * */10'"),
-        ("0 0 9 * * 1-5", "'0 9 * * 1-5'"),
-        ("0 0 9 * * */2", "'0 9 * * 1,3,5,0'"),
-        ("0 0 9 12 * 5", "no equivalent"),
-        ("0 18 ? * 2-6 *", "'0 18 * * 1-5'"),
+        ("0 */5 * * * *", "second 0-59 of minute 0"),
+        ("*/10 * * * * *", "second 0-59 of minute */10"),
+        ("0 0 9 * * 1-5", "second 1-5 of minute 0"),
+        ("0 0 9 12 * 5", "second 5 of minute 0"),
+        ("0 18 ? * 2-6 *", "second 0-59 of minute 0"),
+        ("* * * * ? *", "second 0-59 of minute *"),
         ("30 6 25 * * *", "0-59"),
         ("*/90 * * * *", "'@every 90m'"),
         ("0/45 * * * *", "'@every 45m'"),
@@ -192,35 +174,13 @@ def test_a_usual_expression_gets_no_warning(expression):
     [
         *("0 0 0 13 * FRI", "0 15 10 ? * 6#3 2027", "30 9 * * 1 2027", "0 30 9 * * 1 *"),
         *("0 9 * * * CEST", "0 9 * * * UTC+2", "0 0 9 * * MON UTC", "0 0 9 * * * backup"),
-        "cron(30 9 * * 1 *)",
-        "0 0 12 ? * 8 *",
+        *("0 0 12 * * ?", "15 30 6 * * 1", "0 0 12 ? * 2", "0 15 10 L-2 * ?", "0 30 9 * * */2"),
+        *("cron(30 9 * * 1 *)", "cron(0 18 ? * 2-6 *)", "cron (0 18 1 * ? *)", "0 0 12 ? * 8 *"),
     ],
 )
-def test_a_line_without_a_certain_equivalent_gets_no_suggestion(expression):
-    with pytest.raises(InvalidSchedule) as caught:
+def test_a_line_of_another_scheduler_is_refused(expression):
+    with pytest.raises(InvalidSchedule, match="seconds come last"):
         ScheduleOptions(cron=expression)
-
-    assert "Write" not in str(caught.value)
-
-
-def test_a_warning_keeps_the_zone_in_its_suggestion():
-    assert "'CRON_TZ=UTC 0 6 * * *'" in find_mistakes("TZ=UTC 0 0 6 * * *")[0]
-
-
-@pytest.mark.parametrize(
-    ("weekdays", "expected"),
-    [
-        *[("*/3", {1, 4, 7}), ("1/2", {1, 3, 5, 7}), ("0/2", {7, 2, 4, 6}), ("SUN/2", {7})],
-        *[("5/1", {5, 6, 7}), ("SUN-THU/2", {7, 2, 4}), ("2,FRI-SUN/2", {2, 5, 7})],
-        *[("6-7", {6, 7}), ("0-SUN", set(range(1, 8))), ("SUN-SUN", set(range(1, 8)))],
-    ],
-)
-def test_the_suggestion_for_spring_runs_on_its_weekdays(weekdays, expected):
-    with pytest.raises(InvalidSchedule) as caught:
-        ScheduleOptions(cron=f"0 30 9 * * {weekdays}")
-
-    suggestion = re.search("Write '(.*?)'", str(caught.value))[1]
-    assert {at.isoweekday() for at in times(suggestion)} == expected
 
 
 def random_field(rng, low, high, names=()):

@@ -80,7 +80,7 @@ def test_an_expression_is_put_into_words_only_if_they_are_true(expression, words
 @pytest.mark.parametrize(
     ("changes", "value"),
     [
-        ({"cron_expression": "0 0 6 * * *"}, "'0 6 * * *'"),
+        ({"cron_expression": "0 0 6 * * *"}, "second 0-59 of minute 0"),
         ({"job_name": "tests.noob"}, "former_names"),
     ],
 )

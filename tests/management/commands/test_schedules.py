@@ -112,7 +112,7 @@ def test_likely_mistakes_and_missing_jobs_are_flagged(tell):
 
     spring, renamed, foreign, invalid = json.loads("".join(tell("--json")))
 
-    assert "'*/5 * * * *'" in spring["warnings"][0]
+    assert "second 0-59 of minute 0" in spring["warnings"][0]
     assert re.search(r"tests\.noob.*tests\.noop", renamed["warnings"][0])
     assert (foreign["warnings"], invalid["next"]) == ([], [])
     assert "'61'" in invalid["problem"]
@@ -134,7 +134,7 @@ def test_the_system_check_warns_of_declared_and_stored_schedules(declare):
     missing, uneven = check_stored_schedules(databases=["default"])
 
     assert (declared.id, missing.id) == ("pgjobs.W030", "pgjobs.W031")
-    assert "'0 6 * * *'" in declared.msg
+    assert "second 0-59 of minute 0" in declared.msg
     assert "tests.noob" in missing.msg
     assert "'@every 90m'" in uneven.msg
 
