@@ -20,7 +20,7 @@ ZONE = "Europe/Vienna"
     "text",
     [
         *(" 2100-03-31 ", "2100-03-31 9:00", "2100-03-31T09:00:00.000Z", "31.3.2100", ""),
-        *("March 31, 2100 at 3:30 pm", "2100-03-31 09:00 CEST", "2100-03-31 09:00 Asia/Tokyo"),
+        *("March 31, 2100 3:30 pm", "2100-03-31 09:00 CEST", "2100-03-31 09:00 Asia/Tokyo"),
     ],
 )
 def test_code_reads_an_absolute_time_as_the_form_does(name, text):

@@ -170,9 +170,7 @@ def test_a_local_time_is_in_the_default_time_zone_not_the_active_one(settings, g
     assert row.scheduled_at == row.expires_at == datetime(2026, 7, 1, 10, tzinfo=UTC)
 
 
-@pytest.mark.parametrize(
-    "text", ["2030/07/01", "1 July 2030", "in 2 hours", "Tomorrow", "now", "2 hours from now"]
-)
+@pytest.mark.parametrize("text", ["2030-07-01", "1 July 2030", "in 2 hours", "Tomorrow", "now"])
 def test_an_expiry_may_be_a_time_as_text(text):
     assert isinstance(options(expires=text).expires, datetime)
 

@@ -25,19 +25,18 @@ _MONTHS: Final = (
     *("january", "february", "march", "april", "may", "june", "july"),
     *("august", "september", "october", "november", "december"),
 )
-_WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _NOON: Final = 12
 _DAYS_FROM_TODAY: Final = {"yesterday": -1, "today": 0, "tomorrow": 1}
 
 _DATES: Final = tuple(
-    re.compile(rf"(?:(?P<weekday>{'|'.join(_WEEKDAYS)})[a-z]*\.?,? )?{pattern}(?!\d)", re.I)
+    re.compile(rf"{pattern}(?!\d)", re.I)
     for pattern in (
-        r"(?P<year>\d{4})[-/.](?P<month>\d\d?)[-/.](?P<day>\d\d?)",
+        r"(?P<year>\d{4})-(?P<month>\d\d?)-(?P<day>\d\d?)",
         # 20270228. No letter may follow, except the T before a time.
         r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)(?! ?[a-su-z])",
-        r"(?P<day>\d\d?)\. ?(?P<month>\d\d?)\. ?(?P<year>\d{4})",
-        r"(?P<day>\d\d?)(?:st|nd|rd|th|\.)?[ -](?P<month>[a-z]{3,9})\.?,?[ -](?P<year>\d{4})",
-        r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?)(?:st|nd|rd|th)?,? (?P<year>\d{4})",
+        r"(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4})",
+        r"(?P<day>\d\d?) (?P<month>[a-z]{3,9}) (?P<year>\d{4})",
+        r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?),? (?P<year>\d{4})",
     )
 )
 _TIME: Final = re.compile(
@@ -46,15 +45,13 @@ _TIME: Final = re.compile(
     r"(?: ?(?P<half>[ap])\.?m\b\.?)?(?![\d.,:])",
     re.I,
 )
-_BEFORE_TIME: Final = re.compile(r"^(?:,? at |,? |[T_])", re.I)
-_OFFSET: Final = re.compile(
-    r"(?:utc|gmt)? ?([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?", re.I
-)
-#: A duration with an optional direction, such as "in 2h", "now - 2h" or "2h ago".
+_BEFORE_TIME: Final = re.compile(r"^(?:,? |T)", re.I)
+_OFFSET: Final = re.compile(r"([+-])([01]\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?")
+#: A duration with an optional direction, such as "in 2h" or "2h ago". It starts with a unit or a
+#: clock form, because a number alone could be seconds, a year or a Unix time.
 _RELATIVE: Final = re.compile(
-    r"(?:(?P<future_prefix>in |\+|now ?\+ ?)|(?P<past_prefix>-|now ?- ?))?"
-    r"(?P<duration>.+?)"
-    r"(?:(?P<past_suffix> ago)|(?P<future_suffix> from now))?"
+    r"(?:(?P<future>in |\+)|(?P<minus>-))?"
+    r"(?P<duration>(?:pt?\d|[\d.,_]+ ?[a-z]|\d+:\d).*?)(?P<ago> ago)?"
 )
 
 _NO_DATE: Final = gettext_noop("%(value)s is not a date such as 2027-02-28.")
@@ -192,9 +189,7 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
         if match is None:
             return None, text
         day = date(int(match["year"]), _month_number(match["month"]), int(match["day"]))
-        # A weekday, if there is one, must be that of the date.
-        if (match["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
-            return day, text[match.end() :]
+        return day, text[match.end() :]
     raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
 
 
@@ -208,8 +203,6 @@ def _month_number(text: str) -> int:
 
 def _split_time(text: str, value: object) -> tuple[time, str]:
     """Return the time of day at the start of the text, and the rest."""
-    text = re.sub("^noon", "12:00", text, flags=re.I)
-    text = re.sub("^midnight", "0:00", text, flags=re.I)
     if match := _TIME.match(text):
         hour, minute, second = (int(match[part] or 0) for part in ("hour", "minute", "second"))
         if half := match["half"]:
@@ -235,9 +228,8 @@ def _read_offset(text: str) -> timezone | None:
 
 def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datetime:
     """Add the time zone that ``suffix`` names, or else ``zone``."""
-    # In "+01:00[Europe/Berlin]" and "+0100 CET", the offset says it all.
-    without_zone_name = re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)
-    if offset := _read_offset(without_zone_name):
+    # Payloads store a time as in "+01:00[Europe/Berlin]", where the offset says it all.
+    if offset := _read_offset(re.sub(r"(?<=\d)\[.+\]$", "", suffix)):
         return wall.replace(tzinfo=offset)
     # Try both readings of the local time. Their offsets differ only when the clocks change, and
     # then an abbreviation such as CEST can choose between them.
@@ -252,7 +244,7 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
                 "Europe/Berlin."
             )
             raise ParseError(template, value)
-        return _localize(wall, parse_time_zone(suffix.strip("[]()")), suffix="", value=value)
+        return _localize(wall, parse_time_zone(suffix), suffix="", value=value)
     # The UTC offsets before and after a clock change. At any other time they are equal.
     before, after = (candidate.utcoffset() or timedelta(0) for candidate in (first, second))
     is_skipped = before < after
@@ -279,12 +271,11 @@ def _read_relative_time(text: str, direction: str | None, value: object) -> time
         )
         raise ParseError(template, value)
     match = _RELATIVE.fullmatch(text)
-    # A number alone could be seconds, a year or a Unix time.
-    if match is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", match["duration"]):
+    if match is None:
         raise ParseError(_NO_DATETIME, value)
-    is_future = bool(match["future_prefix"] or match["future_suffix"])
-    is_past = bool(match["past_prefix"] or match["past_suffix"])
     distance = parse_duration(match["duration"])
+    is_future = bool(match["future"])
+    is_past = bool(match["minus"] or match["ago"])
     if not (is_future or is_past):
         is_future = direction == "future"
         is_past = direction == "past"

@@ -9,6 +9,8 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Final, TypeAlias
 
+from django.utils import dateparse
+
 from .errors import ParseError, clean_text, gettext_noop
 from .plain_values import from_numpy
 from .scalars import NUMBER, parse_decimal
@@ -18,17 +20,17 @@ logger = logging.getLogger("django_pgjobs")
 #: A timedelta, a number of seconds, or text such as ``"5 min"``.
 Duration: TypeAlias = timedelta | float | str
 
-#: Seconds per unit, by its English and German names.
+#: Seconds per unit, by each of its names.
 _UNITS: Final = {
     name: Decimal(seconds)
     for seconds, names in (
-        ("604800", "w wk wks week weeks woche wochen"),
-        ("86400", "d day days tag tage tagen"),
-        ("3600", "h hr hrs hour hours std stunde stunden"),
-        ("60", "m min mins minute minutes minuten"),
-        ("1", "s sec secs second seconds sek sekunde sekunden"),
-        ("0.001", "ms msec msecs millis millisecond milliseconds millisekunden"),
-        ("0.000001", "us \u00b5s \u03bcs microsecond microseconds"),
+        ("604800", "w week weeks"),
+        ("86400", "d day days"),
+        ("3600", "h hr hrs hour hours"),
+        ("60", "m min mins minute minutes"),
+        ("1", "s sec secs second seconds"),
+        ("0.001", "ms millisecond milliseconds"),
+        ("0.000001", "us microsecond microseconds"),
     )
     for name in names.split()
 }
@@ -37,24 +39,13 @@ _UNITS: Final = {
 #: would be 50 years or more.
 UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
 
-#: One amount with its unit, such as "30 min" or "an hour".
-_PART: Final = re.compile(
-    rf"(?P<amount>{NUMBER}|an?(?= )) ?(?P<unit>[^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?"
-)
-#: "2 days, 1:30:00". The groups are days, a sign, hours, minutes and seconds.
-_CLOCK: Final = re.compile(
-    r"(?:(-?\d+) ?(?:days?,? |d | ))?([+-]?)(\d+):(\d\d?):(\d\d?(?:[.,]\d+)?)"
-)
-#: ISO 8601 in lowercase, such as "pt1h30m". N stands for a number.
-_ISO: Final = re.compile(
-    "p(?=.)(?:(N)w)?(?:(N)d)?(?:t(?=.)(?:(N)h)?(?:(N)m)?(?:(N)s)?)?".replace(
-        "N", r"\d+(?:[.,]\d+)?"
-    )
-)
+#: One amount with its unit, such as "30 min".
+_PART: Final = re.compile(rf"(?P<amount>{NUMBER}) ?(?P<unit>[a-z]+),? ?")
+#: What Django may read, such as "2 days, 1:30:00" or "pt1h30m". It would also guess at "1:30", and
+#: take "1 000" for a day.
+_STANDARD: Final = re.compile(r".*\d:\d\d?:\d\d?(?:[.,]\d{1,6})?|(?P<iso>[+-]?p.*\d[dhms])")
 #: Months and years, which have no fixed length.
-_CALENDAR: Final = re.compile(
-    r"[\d ](?:mos?|mons?|months?|monate?n?|y|yrs?|years?|jahre?n?)(?![a-z])|^p[^t]*[ym]"
-)
+_CALENDAR: Final = re.compile(r"[\d ](?:mos?|mons?|months?|y|yrs?|years?)(?![a-z])|^p[^t]*[ym]")
 
 
 def parse_duration(value: object) -> timedelta:
@@ -66,8 +57,11 @@ def parse_duration(value: object) -> timedelta:
         if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
             seconds = parse_decimal(value)
         else:
-            seconds = _read_seconds(clean_text(value).lower(), value)
-            _warn_once(clean_text(value))
+            text = clean_text(value)
+            if (standard := _read_standard(text.lower())) is not None:
+                return standard
+            seconds = _read_seconds(text.lower(), value)
+            _warn_once(text)
         if UNIX_TIMES[0] <= seconds < UNIX_TIMES[1] and re.fullmatch(r"\s*[\d.]+\s*", str(value)):
             template = gettext_noop(
                 "%(value)s looks like a Unix time, not a number of seconds to wait."
@@ -107,44 +101,32 @@ def convert_durations(options: object, *names: str) -> list[str]:
     return problems
 
 
-def _read_seconds(text: str, value: object) -> Decimal:
-    """Return the seconds in lowercase text. ``value`` is the original input, for errors.
+def _read_standard(text: str) -> timedelta | None:
+    """Read lowercase text in the format of Python, PostgreSQL or ISO 8601, or return None."""
+    match = _STANDARD.fullmatch(text)
+    if match is None:
+        return None
+    return dateparse.parse_duration(text.upper() if match["iso"] else text)
 
-    The text is a clock form such as ``1:30:00``, a number, ISO 8601, or numbers with units.
-    """
-    if clock := _CLOCK.fullmatch(text):
-        days, minus, *parts = clock.groups("0")
-        # As in str(timedelta), the sign of the days does not apply to the rest.
-        return int(days) * _UNITS["d"] + _add_up(parts, "hms") * (-1 if minus == "-" else 1)
+
+def _read_seconds(text: str, value: object) -> Decimal:
+    """Return the seconds in a number, or in numbers with units. ``value`` is for errors."""
     sign = -1 if text.startswith("-") else 1
-    text = re.sub("^[+-] ?", "", text)
+    text = re.sub("^[+-]", "", text)
     if re.fullmatch(rf"{NUMBER}\.?(?:e[+-]?\d+)?", text):
         return sign * parse_decimal(text)
-    if iso := _ISO.fullmatch(text):
-        return sign * _add_up(list(iso.groups("0")), "wdhms")
     seconds = Decimal(0)
     position = 0
     while (part := _PART.match(text, position)) and part["unit"] in _UNITS:
-        amount = part["amount"]
         unit_seconds = _UNITS[part["unit"]]
         # Reject "1,000" as ambiguous. For units below a second, reject "1.000" too, because nobody
         # means a fraction by 1.000 ms.
         marks = ".," if unit_seconds < 1 else ","
-        # "a" or "an" means one.
-        number = 1 if amount.isalpha() else parse_decimal(amount, marks=marks)
-        seconds += number * unit_seconds
+        seconds += parse_decimal(part["amount"], marks=marks) * unit_seconds
         position = part.end()
         if position == len(text):
             return sign * seconds
     raise ParseError(_find_cause(text), value)
-
-
-def _add_up(numbers: list[str], units: str) -> Decimal:
-    """Return the seconds in some numbers. ``units`` has one letter for each, as in "hms"."""
-    pairs = zip(numbers, units, strict=True)
-    return sum(
-        (Decimal(number.replace(",", ".")) * _UNITS[unit] for number, unit in pairs), Decimal(0)
-    )
 
 
 def _find_cause(text: str) -> str:

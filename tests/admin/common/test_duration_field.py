@@ -14,7 +14,7 @@ FIELD = ShortDurationField(required=False)
 
 @pytest.mark.parametrize(
     ("text", "seconds"),
-    [("30 s", 30), ("1min", 60), ("1,5 Std", 5_400), ("2 days", 172_800), ("0:05:00", 300)],
+    [("30 s", 30), ("1min", 60), ("1,5 h", 5_400), ("2 days", 172_800), ("0:05:00", 300)],
 )
 def test_a_duration_is_read_as_people_write_it(text, seconds):
     duration = FIELD.clean(text)

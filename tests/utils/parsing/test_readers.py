@@ -7,7 +7,6 @@ import pickle
 import random
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from email.utils import format_datetime
 from functools import partial
 from zoneinfo import ZoneInfo, available_timezones
 
@@ -53,19 +52,15 @@ def rng():
 @pytest.mark.parametrize(
     ("read", "meant", "forms"),
     [
-        (parse_duration, HOUR / 12, [300, 300.0, "300", "5 min", "5 mins", "5M", " 5\xa0Min.\n"]),
-        (parse_duration, 1.5 * HOUR, ["1h30m", "1,5 Std", "1:30:00", "an hour and 30 minutes"]),
-        (parse_duration, 168 * HOUR, ["1w", "P1W", "7 days", "7 00:00:00", '"6d, 24h"']),
-        (
-            since,
-            NOW - HOUR,
-            ["1h", "-1h", "1 hour ago", "now - 60m", "today 2:00", "Today at 2am"],
-        ),
-        (until, NOW + HOUR, ["1h", "+1h", "in 1 hour", "an hour from now", "PT1H"]),
+        (parse_duration, HOUR / 12, [300, 300.0, "300", "5 min", "5 mins", "5M", " 5\xa0Min\n"]),
+        (parse_duration, 1.5 * HOUR, ["1h30m", "1,5 h", "1:30:00", "1 hour 30 minutes"]),
+        (parse_duration, 168 * HOUR, ["1w", "P7D", "7 days", "7 00:00:00", '"6d, 24h"']),
+        (since, NOW - HOUR, ["1h", "-1h", "1 hour ago", "today 2:00", "Today 2am"]),
+        (until, NOW + HOUR, ["1h", "+1h", "in 1 hour", "PT1H"]),
         (since, NOW + HOUR, ["in 1h"]),
         (since, NOW - 3 * HOUR, ["2027-02-28", "20270228", "2027-W08-7", date(2027, 2, 28)]),
         (since, NOW, ["now", "2027-2-28 3:00", "2027-02-28t02:00z", "2027-02-28 02:00 UTC"]),
-        (since, NOW, ["28.02.2027, 03:00", "Feb. 28, 2027, 3 a.m.", "2027/02/28 03:00 CET"]),
+        (since, NOW, ["28.02.2027, 03:00", "Feb. 28, 2027, 3 a.m.", "2027-02-28 03:00 CET"]),
         (since, NOW, ["2027-02-28 11:00 asia/tokyo", "2027-02-28 02:00:00,000+00"]),
         (since, datetime(2027, 10, 31, 1, 30, tzinfo=UTC), ["2027-10-31 02:30+01:00"]),
         (parse_time_zone, ZoneInfo("UTC"), ["utc", "Z", UTC, ZoneInfo("UTC")]),
@@ -84,23 +79,22 @@ def rng():
         (parse_json, ["None, ]", "it's \u201cx\u201d"], ['["None, ]", "it\'s \u201cx\u201d"]']),
         (parse_json, [False, "a", "b"], ["\ufeff[False,\xa0\u2018a\u2019, \u201eb\u201c, ]"]),
         (partial(parse_json, parse_float=Decimal), Decimal("0.1"), ["0.1"]),
-        (parse_duration, -HOUR, ["-3600", "- 1h", "\u22121h", "-1:00:00", "-1 days +23:00:00"]),
-        (parse_duration, 1.5 * HOUR, [Decimal(5400), "5.4e3", "PT1,5H", "1 Std und 30 Min"]),
+        (parse_duration, -HOUR, ["-3600", "\u22121h", "-1:00:00", "-1 days +23:00:00"]),
+        (parse_duration, 1.5 * HOUR, [Decimal(5400), "5.4e3", "PT1,5H"]),
         (parse_duration, timedelta(seconds=1.001), [1.001, "1.001 s", "0:00:01,001", 1.0009999]),
         (parse_duration, timedelta(seconds=18e8), ["1800000000 s"]),
         (parse_duration, timedelta(seconds=3e9), [3e9]),
-        (since, NOW - 24 * HOUR, ["yesterday 3:00", "a day ago"]),
-        (since, NOW + 24 * HOUR, ["tomorrow 3:00", "+1d", "now + 1d", "1 day from now"]),
-        (until, NOW - HOUR, ["-1h", "now-1h", "1h ago"]),
-        (since, NOW, [NOW, datetime(2027, 2, 28, 3), "20270228T030000", "2027-02-28_03:00"]),
-        (since, NOW, ["Sun, 28 Feb 2027 02:00:00 GMT", "February 28th, 2027 3am cet"]),
+        (since, NOW - 24 * HOUR, ["yesterday 3:00", "1 day ago"]),
+        (since, NOW + 24 * HOUR, ["tomorrow 3:00", "in 1d"]),
+        (until, NOW - HOUR, ["1h ago"]),
+        (since, NOW, [NOW, datetime(2027, 2, 28, 3), "20270228T030000"]),
+        (since, NOW, ["28 Feb 2027 02:00:00 GMT", "February 28, 2027 3am cet"]),
         (since, NOW, ["2027-02-27 22:30-03:30", "2027-02-28 02:00:30+00:00:30"]),
-        (since, NOW, ["today 11:00+09:00[Asia/Tokyo]", "today 11:00 +0900 JST"]),
-        (since, NOW, ["today 11:00 (Asia/Tokyo)", "today 11:00 UTC+9"]),
+        (since, NOW, ["today 11:00+09:00[Asia/Tokyo]"]),
         (partial(since, now=NOW - 3 * HOUR), NOW, ["today 3:00"]),
-        (parse_date, date(2027, 2, 28), ["2027-02-28", "28-Feb-2027", date(2027, 2, 28)]),
-        (parse_time, time(0), ["midnight", "12am", "0:00", time(0)]),
-        (parse_time, time(12), ["Noon", "12 pm"]),
+        (parse_date, date(2027, 2, 28), ["2027-02-28", "28.2.2027", date(2027, 2, 28)]),
+        (parse_time, time(0), ["12am", "0:00", time(0)]),
+        (parse_time, time(12), ["12 pm"]),
         (parse_time, time(13, 2, 3, 500_000), ["1:02:03.5 PM", "13:02:03,5000009"]),
         (parse_time, time(2, tzinfo=UTC), ["02:00Z", "03:00+01:00"]),
         (parse_id, 1, [1, "pk=1.", "job_id: 1", "job #1"]),
@@ -124,13 +118,17 @@ def test_ordinary_forms_are_read(read, meant, forms):
         (parse_duration, "ambiguous", ["1:30", "0:30", "1 day, 2:30", "1,000 ms", "1.000 ms"]),
         (parse_duration, "months", ["1 month", "2y", "P1M"]),
         (parse_duration, "unit", ["1h 30", "1 000", "", "h", "PT", "1h -5m", True, None, b"1"]),
+        (parse_duration, "unit", ["an hour", "1 Std", "1h and 5m", "P", "1 0:1:2:3"]),
+        (since, "not a date", ["now - 1h", "2027/02/28", "Sun, 28 Feb 2027"]),
+        (since, "time of day", ["today noon", "today at 3:00"]),
+        (since, "offset", ["today 11:00 UTC+9", "today 11:00 +0900 JST"]),
         (parse_duration, "Unix time", [1_800_000_000.5, "1800000000"]),
         (parse_duration, "number|long", [float("nan"), float("inf"), 1e99, 10**5000]),
         (since, "time of day", ["2027-02-28 03.30", "2027-02-28+01:00", "2027-02-28 13:00 pm"]),
         (since, "skip", ["2027-03-28 02:30", datetime(2027, 3, 28, 2, 30)]),
         (since, r"twice.*\+0200.*\+0100", ["2027-10-31 02:30"]),
         (since, "ambiguous", ["02/03/2027", "02-03-2027", "2.3.27"]),
-        (since, "not exist", ["2027-02-30", "Mon, 28 Feb 2027"]),
+        (since, "not exist", ["2027-02-30"]),
         (since, "offset", ["2027-02-28 03:00 CEST", "2027-02-28 03:00 EST", "today 3:00 or so"]),
         (since, "no date", ["03:00", "3pm"]),
         (since, "not a date", ["60", "1800000000", "soon", "", 60]),
@@ -169,7 +167,7 @@ def test_doubtful_forms_are_rejected_with_the_cause(read, cause, forms):
 
 
 def test_durations_come_back_from_each_format(rng):
-    units = {"weeks": "w wk weeks", "days": "d day", "hours": "h hrs", "minutes": "m mins"}
+    units = {"weeks": "w weeks", "days": "d day", "hours": "h hrs", "minutes": "m mins"}
     units |= {"seconds": "s sec", "milliseconds": "ms"}
     for _ in range(300):
         parts = {unit: rng.randrange(999) for unit in rng.sample(list(units), rng.randint(1, 4))}
@@ -177,7 +175,7 @@ def test_durations_come_back_from_each_format(rng):
             f"{number}{rng.choice(['', ' '])}{rng.choice(units[unit].split())}"
             for unit, number in parts.items()
         ]
-        text = rng.choice([str.upper, str])(rng.choice(["", " ", ", ", " and "]).join(words))
+        text = rng.choice([str.upper, str])(rng.choice(["", " ", ", "]).join(words))
         assert parse_duration(text) == timedelta(**parts), text
         value = timedelta(**parts) * rng.choice([1, -1])
         for write in (str, duration_string, duration_iso_string, timedelta.total_seconds):
@@ -190,10 +188,10 @@ def test_times_come_back_unless_the_clocks_repeat_them(rng):
     for _ in range(300):
         instant = change + timedelta(minutes=rng.randint(-100, 100) * rng.choice([1, 9_001]))
         local = instant.astimezone(BERLIN)
-        for text in (str(local), instant.isoformat(), format_datetime(local), f"{local:%F %R %Z}"):
+        for text in (str(local), instant.isoformat(), f"{local:%F %R %Z}"):
             assert since(text).astimezone(UTC) == instant, text
         with translation.override("en"):
-            shown = dateformat.format(local, "N j, Y, P")
+            shown = dateformat.format(local, "N j, Y, g:i a")
         for text in (f"{local:%F %R}", f"{local:%d.%m.%Y %R}", shown):
             if change - HOUR <= instant < change + HOUR:
                 with pytest.raises(ParseError, match="twice"):
@@ -202,25 +200,25 @@ def test_times_come_back_unless_the_clocks_repeat_them(rng):
                 assert since(text) == instant, text
 
 
-def test_a_unit_has_english_and_german_names():
+def test_a_unit_has_its_usual_abbreviations():
     units = {
-        "weeks": "w wk wks week woche wochen",
-        "days": "d day tag tage tagen",
-        "hours": "h hr hrs hour std stunde stunden",
-        "minutes": "m min mins minute minuten",
-        "seconds": "s sec secs second sek sekunde sekunden",
-        "milliseconds": "ms msec msecs millis millisecond millisekunden",
-        "microseconds": "us \u00b5s \u03bcs microsecond",
+        "weeks": "w week",
+        "days": "d day",
+        "hours": "h hr hrs hour",
+        "minutes": "m min mins minute",
+        "seconds": "s sec secs second",
+        "milliseconds": "ms millisecond",
+        "microseconds": "us microsecond",
     }
     for unit, names in units.items():
         for name in (unit, *names.split()):
             assert parse_duration(f"2 {name}") == timedelta(**{unit: 2})
 
 
-def test_each_month_and_weekday_is_read_by_its_name():
+def test_each_month_is_read_by_its_name():
     for month in range(1, 13):
         instant = NOW.replace(month=month)
-        assert since(format_datetime(instant)) == instant
+        assert since(f"{instant:%B %d, %Y %R} UTC") == instant
 
 
 def test_times_around_a_clock_change_get_the_right_offset():
