@@ -82,6 +82,17 @@ def test_lines_keep_their_context_and_pass_the_projects_filter_once(pipe, monkey
     assert len(seen) == 1
 
 
+def test_a_line_keeps_its_exception_and_gains_no_attribute(caplog):
+    error = ValueError("boom")
+
+    with relayed_logging():
+        logger.error("failed: %s", 7, exc_info=error)
+
+    (record,) = wait_until(lambda: caplog.records, "it is written")
+    assert (record.args, record.exc_info[1]) == ((7,), error)
+    assert not hasattr(record, "pgjobs_context")
+
+
 @pytest.mark.slow
 def test_the_backlog_is_bounded_and_the_loss_is_logged(pipe):
     with relayed_logging():
