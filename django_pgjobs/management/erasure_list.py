@@ -32,6 +32,9 @@ _HEADING: Final = re.compile(
     re.I,
 )
 
+#: An id or a phone number that an export has taken for a number, such as 1042.0 or 4.91701E+11.
+_REFORMATTED_ID: Final = re.compile(r"\d+[.,]00?|\d[.,]\d+E\+\d+", re.I)
+
 
 class ErasureList(NamedTuple):
     """The lines of a list, by number.
@@ -67,6 +70,12 @@ def parse_erasure_list(
     headings = [number for number, text in unconfirmed.items() if _HEADING.fullmatch(text)]
     placeholders = [number for number, text in unconfirmed.items() if _PLACEHOLDER.fullmatch(text)]
     skipped = sorted(headings + placeholders)
+    for number, text in unconfirmed.items():
+        if number not in skipped and _REFORMATTED_ID.fullmatch(text):
+            raise CommandError(
+                f"Line {number} has a decimal point, so it wouldn't match an id. Nothing was "
+                f"changed. Save the column as text, or pass --confirm-line {number}."
+            )
     entries = {
         number: _parse_person(number, texts[number]) for number in texts if number not in skipped
     }

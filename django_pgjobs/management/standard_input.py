@@ -51,5 +51,7 @@ def _decode(data: bytes) -> str:
     match = min(matches, key=lambda match: _ENCODINGS.index(match.encoding), default=None)
     is_garbled = match is not None and match.encoding == "cp1252" and match.chaos > _MAX_CHAOS
     if match is None or is_garbled or "\0" in str(match):
-        raise CommandError("The encoding of standard input is unclear. Save it as UTF-8.")
+        raise CommandError(
+            "Standard input has an unclear encoding or a NUL character. Save it as UTF-8 text."
+        )
     return str(match)

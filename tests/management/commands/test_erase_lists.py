@@ -148,6 +148,15 @@ def test_a_list_accepts_ids_idle_lines_and_names_alone(erase_list, text):
     assert erase_list(text) == 2
 
 
+@pytest.mark.parametrize("number", ["100234.0", "4.91701E+11"])
+def test_an_id_that_was_saved_as_a_decimal_stops_until_it_is_confirmed(erase_list, number):
+    with pytest.raises(CommandError, match="--confirm-line 3"):
+        erase_list(f"@\n10.0.0.0\n{number}")
+
+    assert not CompletedJob.objects.exists()
+    assert erase_list(f"@\n10.0.0.0\n{number}", "--confirm-line=3") == 1
+
+
 def test_a_confirmed_line_is_not_skipped(erase_list):
     collect.enqueue(surname="Blank")
 
