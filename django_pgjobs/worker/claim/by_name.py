@@ -3,9 +3,9 @@
 The ordinary claim takes the front of a queue, and only if all of the queue's pools have *room*:
 they can start or prefetch more jobs. So an email would wait behind a thousand video jobs.
 
-While jobs are left waiting, ``ByNameClaimer`` *searches* at intervals: it lists the first pending
-job (a ``NextJob``) of each queue, tenant and job name. From that list, ``_plan`` chooses one of
-three kinds of claim, and shares.py chooses the jobs:
+While jobs are left waiting, ``ByNameClaimer`` *searches* at intervals. ``_Lister`` lists the first
+pending job (a ``NextJob``) of each queue, tenant and job name. From that list, ``_Planner`` plans
+one of three kinds of claim:
 
 - An *express* claim takes one job for a full pool. The job runs ahead of the prefetched jobs, or
   in one of the *spare* threads that the worker keeps for this purpose.
@@ -13,32 +13,30 @@ three kinds of claim, and shares.py chooses the jobs:
 - A claim *in order* takes the most urgent jobs of one pool. It serves a queue that the ordinary
   claim skips because another of its pools is full.
 
-The claimer calls ``wait_for`` whenever it waits, which makes the searches, and ``claim`` before
-each ordinary claim. Between searches, the old list only serves to decide whether to list again.
-
 A full pool is *stalled* if no job has started or ended in it for a moment. A *crowd* is more than
 ``CROWD`` waiting tenants. A ``Pick`` tells the claim statement how many jobs to take for a tenant,
-and with which names. See docs/internals/claiming.md.
+and with which names. A listed job's ``room`` is how many more jobs its tenant's cap allows, or
+None. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
-from math import inf
+from enum import Enum, auto
+from functools import cache
+from math import ceil, inf
 from random import Random
 from time import monotonic
 from typing import Final, NamedTuple
 
 from ...store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
 from ...store.claim import CROWD, ClaimedJob, mark_capped_jobs
-from ..capacity import SPARE
+from ..capacity import SPARE, PoolLoad
 from .context import ClaimContext
 from .poller import Poller
 from .queue_shares import QueueShares
-from .shares import find_candidates, share_in_order, share_slots
 from .site_share import add_site_jobs
 
 #: Seconds between the searches of a saturated worker, and before its first.
@@ -62,6 +60,25 @@ _SPARES_FOR_NAMES: Final = 2
 #: The most claims to try from one list. A claim is empty if other workers have locked or taken
 #: its jobs.
 _MAX_TRIES: Final = 4
+
+#: The listed jobs, by pool and queue.
+_NextJobs = dict[str, dict[str, list[NextJob]]]
+
+#: The jobs in flight, by tenant and name.
+_JobsInFlight = Mapping[tuple[int, str], int]
+
+
+class State(Enum):
+    """What ``ByNameClaimer`` has made of its last list, which decides if it wakes the claimer."""
+
+    #: The worker keeps up, or every try from the list was empty. Don't wake the claimer.
+    RESTING = auto()
+    #: A search has just found a plan. Wake the claimer, and claim from this list.
+    FRESH_PLAN = auto()
+    #: The list had a plan, and has been used. Wake the claimer, but list again before a claim.
+    STALE_PLAN = auto()
+    #: The list has no plan. Wake the claimer once something changes that may allow one.
+    NO_PLAN = auto()
 
 
 class _Backlog(NamedTuple):
@@ -90,40 +107,52 @@ class _Plan(NamedTuple):
     express_pool: str | None = None
 
 
-@dataclass
 class ByNameClaimer:
-    """Finds and claims the jobs that wait behind other names. For the claimer's thread."""
+    """Finds and claims the jobs that wait behind other names. For the claimer's thread.
 
-    context: ClaimContext
-    poller: Poller
-    queue_shares: QueueShares
-    #: When the next search is due. It is infinite while the worker isn't searching.
-    _search_at: float = inf
-    #: When a crowd's slots may next be shared by name. The ordinary claim serves a crowd better,
-    #: so each sharing makes this infinite, and a claim in order resets it to the next search.
-    _share_crowd_at: float = 0.0
-    #: For each queue, the tenant after which its next list starts.
-    _after_tenants: dict[str, int] = field(default_factory=dict)
-    #: The last list, by pool and queue. Once used, it only tells whether a new one is worthwhile.
-    _next_jobs_by_pool: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
-    #: Whether the last search has led to a plan that ``claim`` hasn't acted on yet.
-    _search_has_plan: bool = False
-    #: The queue, tenant and name of each job that was claimed in vain since a job last started,
-    #: because it was locked or was blocked at a gate. Plans leave these out.
-    failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
-    #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
-    is_ready: Callable[[], bool] = lambda: False
-    #: Whether a claim by name has found jobs since the last ``note_handoff``.
-    _has_claimed: bool = False
+    The claimer calls ``wait_for`` whenever it waits, which makes the searches, and ``claim``
+    before each ordinary claim.
+    """
+
+    def __init__(self, context: ClaimContext, poller: Poller, queue_shares: QueueShares) -> None:
+        self._context = context
+        self._poller = poller
+        # The system's generator gives up the GIL for each number, which stalls a busy claimer.
+        random = cache(lambda: Random(context.random.random()))  # noqa: S311
+        self._lister = _Lister(context, random)
+        self._planner = _Planner(context, queue_shares, random)
+        self._state = State.RESTING
+        #: For NO_PLAN: which pools were full, and how many jobs the spare threads had.
+        self._usage_without_plan: tuple[list[str], int] = ([], 0)
+        #: When the next search is due. It is infinite while the worker isn't searching.
+        self._search_at = inf
+        #: Whether a claim by name has found jobs since the last ``note_handoff``.
+        self._has_claimed = False
+
+    def is_ready(self) -> bool:
+        """Return whether the last list may lead to a claim. Cheap, and safe in any thread."""
+        state = self._state
+        if state is not State.NO_PLAN:
+            return state is not State.RESTING
+        full_pools, spare_jobs = self._usage_without_plan
+        return (
+            any(map(self._context.capacity.room_in, full_pools))
+            or self._count_spare_jobs() < spare_jobs
+            or bool(self._lister.next_jobs and self._context.in_flight.tenants_below_caps)
+        )
 
     def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
         """After an ordinary claim, start searching, or stop if the worker has caught up."""
-        self.failed_picks.clear()
+        self._planner.failed_picks.clear()
         if has_left_jobs or self._has_full_queue():
             self._start_searching()
-            self._share_crowd_at = min(self._share_crowd_at, self._search_at)
+            self._planner.allow_crowd_sharing(self._search_at)
         else:
             self._stop_searching()
+
+    def note_job_started(self) -> None:
+        """Once a job has started, the names that were claimed in vain may be tried again."""
+        self._planner.failed_picks.clear()
 
     def note_handoff(self) -> None:
         """Note that a queue has a new job. Thread-safe.
@@ -136,7 +165,7 @@ class ByNameClaimer:
 
     def wait_for(self, condition: Callable[[], bool], *, timeout: float) -> bool:
         """Wait like ``AttemptsInFlight.wait_for``, and make the searches that become due."""
-        in_flight = self.context.in_flight
+        in_flight = self._context.in_flight
         until = monotonic() + timeout
         if self._has_full_queue():
             self._start_searching()
@@ -161,86 +190,80 @@ class ByNameClaimer:
         ``has_freed_cap`` means that a capped tenant's job has ended since the last list. That list
         may then show the tenant at its cap although it no longer is.
         """
-        context = self.context
-        order = self.context.order
+        order = self._context.order
         self._search_if_due()
-        follows_search = self._search_has_plan
-        self._search_has_plan = False
+        if not self._lister.next_jobs:
+            return [], None
+        follows_search = self._state is State.FRESH_PLAN
         if not follows_search:
             # Between searches, query only if the old list suggests that a claim is worthwhile.
-            if not self._next_jobs_by_pool:
-                return [], None
             if self._plan(follows_search=False, ignores_caps=has_freed_cap) is None:
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
             # A worker with many queues first asks which of them have jobs.
-            queues = self.poller.list_pending() if order.has_many_queues else order.names
-            self._list_next_jobs(queues)
+            queues = self._poller.list_pending() if order.has_many_queues else order.names
+            self._lister.list_jobs(queues)
         for _ in range(_MAX_TRIES):
             if not (plan := self._plan(follows_search=follows_search)):
                 return [], None
-            queue = plan.backlog.queue
-            picks = self._choose_picks(plan)
-            # Count the picks as failed in advance. The claimer clears them if a job starts.
-            self.failed_picks |= {
-                (queue, pick.tenant_id, name) for pick in picks for name in pick.names
-            }
-            jobs = claim_jobs_by_name(
-                context.session.connection,
-                queue=queue,
-                picks=picks,
-                worker_id=context.worker_id,
-                lease=context.settings.lease_duration,
-            )
-            if jobs:
-                self._has_claimed = True
-                # The queue may have more jobs, and these count against its weight.
-                order.note_refilled(queue)
-                order.charge(queue, len(jobs))
-                # A listed job's ``room`` is how many more its tenant's cap allows, or None.
-                capped = {job.tenant_id for job in plan.backlog.jobs if job.room is not None}
-                return mark_capped_jobs(jobs, capped), plan.express_pool
-        # Every try was empty, so don't wake the claimer for this list again.
-        self.is_ready = lambda: False
+            if jobs := self._try_claim(plan):
+                return jobs, plan.express_pool
+        self._state = State.RESTING
         return [], None
 
-    @cached_property
-    def _random(self) -> Random:
-        # The system's generator gives up the GIL for each number, which stalls a busy claimer.
-        return Random(self.context.random.random())  # noqa: S311
+    def _try_claim(self, plan: _Plan) -> list[ClaimedJob]:
+        context = self._context
+        queue = plan.backlog.queue
+        if not plan.shares_slots:
+            self._planner.allow_crowd_sharing(self._search_at)
+        jobs = claim_jobs_by_name(
+            context.session.connection,
+            queue=queue,
+            picks=self._planner.pick(plan),
+            worker_id=context.worker_id,
+            lease=context.settings.lease_duration,
+        )
+        if not jobs:
+            return []
+        self._has_claimed = True
+        # The queue may have more jobs, and these count against its weight.
+        context.order.note_refilled(queue)
+        context.order.charge(queue, len(jobs))
+        capped = {job.tenant_id for job in plan.backlog.jobs if job.room is not None}
+        return mark_capped_jobs(jobs, capped)
 
     def _start_searching(self) -> None:
         """Schedule a first search, unless a claim by name could never help this worker."""
-        if self._search_at == inf and self.context.options.concurrency > 1:
+        if self._search_at == inf and self._context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
 
     def _stop_searching(self) -> None:
+        self._state = State.RESTING
         self._search_at = inf
-        self._next_jobs_by_pool = {}
-        self.is_ready = lambda: False
+        self._lister.next_jobs = {}
         self._has_claimed = False
 
     def _has_full_queue(self) -> bool:
         """Return whether any of the worker's queues has no free slot."""
-        served = self.context.order.served
-        return self.context.capacity.with_free_slots(served) != served
+        served = self._context.order.served
+        return self._context.capacity.with_free_slots(served) != served
 
     def _could_take_a_job(self) -> bool:
         """Return whether the pools could take a job that a search might find."""
-        capacity = self.context.capacity
+        capacity = self._context.capacity
         has_room = any(map(capacity.room_in, capacity.used_pools))
         return has_room or any(map(capacity.find_express_pool, capacity.used_pools))
 
     def _search_if_due(self) -> None:
         """List the next jobs, schedule the next search, and note whether the list has a plan."""
-        context = self.context
+        context = self._context
         started_at = monotonic()
         if started_at < self._search_at or not self._could_take_a_job():
             return
-        self.failed_picks.clear()
-        self._advance_tenant_cursors()
-        queues = self.poller.list_pending()
-        self._list_next_jobs(queues)
+        self._planner.failed_picks.clear()
+        self._lister.advance_tenant_cursors()
+        queues = self._poller.list_pending()
+        self._lister.list_jobs(queues)
         longest = context.settings.poll_interval.total_seconds()
         # Search less often if the query is slow, or if the server is far away.
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
@@ -249,14 +272,45 @@ class ByNameClaimer:
             self._search_at = monotonic() + pause
         else:
             self._search_at = inf
-        self._search_has_plan = self._plan(follows_search=True) is not None
+        if self._plan(follows_search=True):
+            self._state = State.FRESH_PLAN
 
-    def _list_next_jobs(self, queues: list[str]) -> None:
-        """Fill ``_next_jobs_by_pool`` from these queues, for a limited number of tenants."""
+    def _plan(self, *, follows_search: bool, ignores_caps: bool = False) -> _Plan | None:
+        """Plan the next claim from the last list, and change the state to match."""
+        next_jobs = self._lister.next_jobs
+        full_pools = [pool for pool in next_jobs if not self._context.capacity.room_in(pool)]
+        plan = self._planner.plan(
+            next_jobs, full_pools, follows_search=follows_search, ignores_caps=ignores_caps
+        )
+        if plan:
+            self._state = State.STALE_PLAN
+        else:
+            # Set this first, because another thread reads it as soon as it sees the state.
+            self._usage_without_plan = (full_pools, self._count_spare_jobs())
+            self._state = State.NO_PLAN
+        return plan
+
+    def _count_spare_jobs(self) -> int:
+        spare = self._context.capacity.loads.get(SPARE)
+        return spare.in_flight if spare else 0
+
+
+@dataclass
+class _Lister:
+    """Lists the next jobs. If many tenants are waiting, they take turns to be listed."""
+
+    context: ClaimContext
+    get_random: Callable[[], Random]
+    next_jobs: _NextJobs = field(default_factory=dict)
+    #: For each queue, the tenant after which its next list starts.
+    _after_tenants: dict[str, int] = field(default_factory=dict)
+
+    def list_jobs(self, queues: list[str]) -> None:
+        """Fill ``next_jobs`` from these queues, for a limited number of tenants."""
         context = self.context
-        self._next_jobs_by_pool = {}
+        self.next_jobs = {}
         if len(queues) > MAX_QUEUES and not context.order.is_strict:
-            queues = self._random.sample(queues, MAX_QUEUES)
+            queues = self.get_random().sample(queues, MAX_QUEUES)
         after = {queue: self._after_tenants.get(queue, -1) for queue in queues}
         connection = context.session.connection
         weight = context.settings.default_quota_weight
@@ -267,13 +321,13 @@ class ByNameClaimer:
             # In a crowd, always list the jobs without a tenant, even if it isn't their turn.
             jobs = add_site_jobs(context, page) if _is_crowd(page) else page
             for job in jobs:
-                by_queue = self._next_jobs_by_pool.setdefault(context.pool_of(job.job_name), {})
+                by_queue = self.next_jobs.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
 
-    def _advance_tenant_cursors(self) -> None:
+    def advance_tenant_cursors(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
         served = self.context.order.served
-        pool_lists = self._next_jobs_by_pool.values()
+        pool_lists = self.next_jobs.values()
         self._after_tenants = {
             queue: after for queue, after in self._after_tenants.items() if queue in served
         }
@@ -286,41 +340,50 @@ class ByNameClaimer:
             _, last_tenant = in_read_order[:MAX_TENANTS][-1]
             self._after_tenants[queue] = last_tenant
 
-    def _plan(self, *, follows_search: bool, ignores_caps: bool = False) -> _Plan | None:
-        """Choose the next claim from the last list, or None to leave it to the ordinary claim.
 
-        Also set ``is_ready``. ``follows_search`` is True for the first claim after a search.
+@dataclass
+class _Planner:
+    """Chooses a claim from a list of next jobs, and the picks for that claim. It runs no query."""
+
+    context: ClaimContext
+    queue_shares: QueueShares
+    get_random: Callable[[], Random]
+    #: The queue, tenant and name of each job that was claimed in vain since a job last started,
+    #: because it was locked or was blocked at a gate. Plans leave these out.
+    failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
+    #: When a crowd's slots may next be shared by name. The ordinary claim serves a crowd better,
+    #: so each sharing makes this infinite, and a claim in order resets it to the next search.
+    _share_crowd_at: float = 0.0
+
+    def allow_crowd_sharing(self, next_search_at: float) -> None:
+        """With a claim in order, allow a crowd's slots to be shared again from the next search."""
+        self._share_crowd_at = min(self._share_crowd_at, next_search_at)
+
+    def plan(
+        self,
+        next_jobs: _NextJobs,
+        full_pools: list[str],
+        *,
+        follows_search: bool,
+        ignores_caps: bool,
+    ) -> _Plan | None:
+        """Choose the next claim, or return None to leave it to the ordinary claim.
+
+        ``follows_search`` is True for the first claim after a search.
         """
-        capacity = self.context.capacity
-        in_flight = self.context.in_flight
+        with_room = []
         # Shuffle the pools, so that none always goes first.
-        pools = self._random.sample(list(self._next_jobs_by_pool), len(self._next_jobs_by_pool))
-        backlogs = {pool: self._build_backlogs(pool, ignores_caps=ignores_caps) for pool in pools}
-        full_pools = [pool for pool in pools if not capacity.room_in(pool)]
-        plan = None
-        for pool in pools:
-            plan = self._plan_express(backlogs[pool], follows_search=follows_search)
-            if plan:
-                break
-        if plan is None:
-            with_room = [
-                backlog for pool in pools if pool not in full_pools for backlog in backlogs[pool]
-            ]
-            plan = self._plan_for_pools_with_room(with_room)
-        spare = capacity.loads.get(SPARE)
-        spare_jobs = spare.in_flight if spare else 0
+        for pool in self.get_random().sample(list(next_jobs), len(next_jobs)):
+            backlogs = self._build_backlogs(pool, next_jobs[pool], ignores_caps=ignores_caps)
+            if plan := self._plan_express(backlogs, follows_search=follows_search):
+                return plan
+            if pool not in full_pools:
+                with_room += backlogs
+        return self._plan_for_pools_with_room(with_room)
 
-        def is_ready() -> bool:
-            """Return whether the list has a plan, or something has changed that may allow one."""
-            if plan or any(map(capacity.room_in, full_pools)):
-                return True
-            has_freed_spare = spare is not None and spare.in_flight < spare_jobs
-            return has_freed_spare or bool(pools and in_flight.tenants_below_caps)
-
-        self.is_ready = is_ready
-        return plan
-
-    def _build_backlogs(self, pool: str, *, ignores_caps: bool) -> list[_Backlog]:
+    def _build_backlogs(
+        self, pool: str, listed: dict[str, list[NextJob]], *, ignores_caps: bool
+    ) -> list[_Backlog]:
         """Return what a pool could run next, in the order of the queues' turns.
 
         Leave out the failed picks and, unless ``ignores_caps``, the tenants at their caps.
@@ -334,7 +397,6 @@ class ByNameClaimer:
                 if (job.queue, job.tenant_id, job.job_name) not in self.failed_picks
             ]
 
-        listed = self._next_jobs_by_pool[pool]
         backlogs = []
         for queue in self.context.order.rank(listed):
             if jobs := usable(listed[queue]):
@@ -443,7 +505,7 @@ class ByNameClaimer:
             return False
         return monotonic() >= self._share_crowd_at or not backlog.is_crowded
 
-    def _choose_picks(self, plan: _Plan) -> list[Pick]:
+    def pick(self, plan: _Plan) -> list[Pick]:
         """Return how many jobs to claim for each tenant, and with which names."""
         context = self.context
         backlog = plan.backlog
@@ -458,14 +520,117 @@ class ByNameClaimer:
             and attempt.job.queue_name == backlog.queue
             and attempt.takes_slot
         )
-        if not plan.shares_slots:
-            self._share_crowd_at = min(self._share_crowd_at, self._search_at)
-            return share_in_order(backlog.jobs, jobs_in_flight, room, self._random)
-        if backlog.is_crowded and not plan.express_pool:
-            # Don't share a crowd's slots again until after a claim in order and the next search.
-            self._share_crowd_at = inf
-        return share_slots(backlog.candidates, load, jobs_in_flight, room, self._random)
+        if plan.shares_slots:
+            picks = share_slots(backlog.candidates, load, jobs_in_flight, room, self.get_random())
+            if backlog.is_crowded and not plan.express_pool:
+                self._share_crowd_at = inf
+        else:
+            picks = share_in_order(backlog.jobs, jobs_in_flight, room, self.get_random())
+        # Count the picks as failed in advance. They are cleared if a job starts.
+        self.failed_picks |= {
+            (backlog.queue, pick.tenant_id, name) for pick in picks for name in pick.names
+        }
+        return picks
 
 
 def _is_crowd(jobs: list[NextJob]) -> bool:
     return len({job.tenant_id for job in jobs}) > CROWD
+
+
+def find_candidates(next_jobs: Sequence[NextJob]) -> list[NextJob]:
+    """Return the next jobs that may start first within their tenant, most urgent first.
+
+    A job is left out if one with a higher priority is ahead of it in its tenant's claim order.
+    """
+    candidates = []
+    highest: dict[int, int] = {}
+    for job in sorted(next_jobs, key=lambda job: job.claim_order):
+        if job.priority >= highest.get(job.tenant_id, job.priority):
+            highest[job.tenant_id] = job.priority
+            candidates.append(job)
+    return candidates
+
+
+def share_slots(
+    candidates: Sequence[NextJob],
+    load: PoolLoad,
+    in_flight: _JobsInFlight,
+    room: int,
+    random: Random,
+) -> list[Pick]:
+    """Hand out the free slots one by one, and return picks for up to ``room`` jobs in all.
+
+    **A free slot goes to the job name that holds the fewest.** On a tie it goes to the name whose
+    turn is next, and then to the oldest job. The tenants' weights and the priorities come first.
+
+    Prefetched jobs count by the slots that they keep busy, so a slot is one slow job or many fast
+    ones: see ``PoolLoad.jobs_per_slot``.
+    """
+    # ``room`` limits the whole claim, while ``job.room`` is what one tenant's cap still allows.
+    free_slots = min(room, max(1, ceil(load.size - load.taken)))
+    needs = _compute_tenant_needs(candidates, in_flight, free_slots, load.jobs_per_slot)
+    slots_by_name = {job.job_name: load.count_slots_held(job.job_name) for job in candidates}
+    jobs_to_claim: Counter[NextJob] = Counter()
+    tenant_slots: Counter[int] = Counter()
+    for _ in range(free_slots):
+        # Draw a tenant in proportion to its need, and then take its name with the fewest slots.
+        # The weights must not all be zero.
+        weights = [max(need, 1e-9) for need in needs.values()]
+        (tenant,) = random.choices(list(needs), weights)
+        tenant_jobs = (job for job in candidates if job.tenant_id == tenant)
+        job = min(
+            tenant_jobs,
+            key=lambda candidate: (
+                slots_by_name[candidate.job_name],
+                load.times.next_turn_at(candidate.job_name),
+            ),
+        )
+        # Unless the tenant has reached its cap, claim enough jobs of that name to fill the slot.
+        if job.room is None or tenant_slots[tenant] < job.room:
+            tenant_room = room if job.room is None else min(room, job.room)
+            max_jobs = max(1, tenant_room // free_slots)
+            jobs_to_claim[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
+            slots_by_name[job.job_name] += 1
+        tenant_slots[tenant] += 1
+        needs[tenant] -= 1
+    # Keep only the first pick of a capped tenant. The statement checks the cap for each pick
+    # separately, so several picks together could exceed it.
+    first_picks = {job.tenant_id: job for job in reversed(jobs_to_claim)}
+    return [
+        Pick(job.tenant_id, [job.job_name], jobs, job.priority)
+        for job, jobs in jobs_to_claim.items()
+        if job.room is None or job is first_picks[job.tenant_id]
+    ]
+
+
+def share_in_order(
+    next_jobs: Sequence[NextJob], in_flight: _JobsInFlight, room: int, random: Random
+) -> list[Pick]:
+    """Divide ``room`` among the tenants. Each gets its most urgent jobs, whatever their names."""
+    needs = _compute_tenant_needs(next_jobs, in_flight, room, lambda name: 1)
+    jobs_by_tenant = Counter(random.choices(list(needs), list(needs.values()), k=room))
+    picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in jobs_by_tenant.items()}
+    for job in next_jobs:
+        if job.tenant_id in picks:
+            picks[job.tenant_id].names.append(job.job_name)
+    return list(picks.values())
+
+
+def _compute_tenant_needs(
+    next_jobs: Sequence[NextJob],
+    in_flight: _JobsInFlight,
+    new_units: int,
+    jobs_per_unit: Callable[[str], float],
+) -> dict[int, float]:
+    """Return each tenant's *need*: how far it is below its fair share, as in claim_jobs.sql.
+
+    The caller chooses the unit, which is a slot or a job. ``new_units`` are about to be handed
+    out, and ``jobs_per_unit`` returns how many jobs of a name count as one.
+    """
+    weights = {job.tenant_id: job.weight for job in next_jobs}
+    used: defaultdict[int, float] = defaultdict(float)
+    for (tenant, name), jobs in in_flight.items():
+        used[tenant] += jobs / jobs_per_unit(name)
+    total = sum(used[tenant] for tenant in weights) + new_units
+    per_weight = total / sum(weights.values())
+    return {tenant: max(0.0, per_weight * weights[tenant] - used[tenant]) for tenant in weights}

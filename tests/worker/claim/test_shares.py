@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs.store.by_name import NextJob
 from django_pgjobs.worker import capacity
-from django_pgjobs.worker.claim.shares import find_candidates, share_in_order, share_slots
+from django_pgjobs.worker.claim.by_name import find_candidates, share_in_order, share_slots
 
 THREADS = 10
 
