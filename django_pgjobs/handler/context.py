@@ -151,7 +151,7 @@ class JobContext(BaseWriter, BaseJobContext):
     # The *journal* tracks the job's steps. It is created on first use, because a job with a
     # journal counts as a workflow.
     _journal: Journal | None = field(default=None, repr=False)
-    # Tests set this to create another kind of journal.
+    # Tests set this to create a journal with hooks.
     _new_journal: Callable[[JobContext], Journal] | None = field(
         default=None, repr=False, compare=False
     )

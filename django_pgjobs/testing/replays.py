@@ -1,9 +1,9 @@
-"""Replay a handler after each of its steps, and notice if the replay takes another path.
+"""Interrupt a handler between its steps: simulate a crash, or replay it and check its path.
 
-This implements ``run_jobs(replay_steps=True)``. A *journal* is the object that runs and records
-the steps of one attempt, and ``ReplayingJournal`` is the one that this option uses.
+This implements ``run_jobs(crash_after_step=…)`` and ``run_jobs(replay_steps=True)``. A *journal*
+is the object that runs and records the steps of one attempt. Each option is a hook that it calls.
 
-Suppose that a handler has recorded step "charge", and is about to begin step "ship". The journal
+Suppose that a handler has recorded step "charge", and is about to begin step "ship". ``Replay``
 suspends the job, and notes both names in a ``Stop``. The job is then replayed from the top, and
 must again go from "charge" to "ship". If it begins another step instead, that is a *detour*.
 """
@@ -15,8 +15,22 @@ from datetime import timedelta
 from typing import NoReturn
 
 from ..handler.context import JobContext, has_seen_stop
-from ..handler.steps.journal import Journal
+from ..handler.steps.journal import Journal, JournalHook
 from ..store.steps import Step
+
+
+@dataclass
+class Crash(JournalHook):
+    """Simulates a crash by suspending the job as soon as ``last_step`` is recorded."""
+
+    last_step: str | None
+    has_happened: bool = False
+
+    def after_record(self, journal: Journal, step: Step) -> None:
+        if step.name == self.last_step:
+            self.has_happened = True
+            journal.forget_failures()
+            journal.suspend(step.name, timedelta(0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,62 +57,58 @@ class Stop:
         )
 
 
-class ReplayingJournal(Journal):
+class Replay(JournalHook):
     """Suspends the job after each step, as a deploy would.
 
     Attributes:
-        stop: Where this journal has suspended the job, or None if it hasn't.
+        stop: Where this hook has suspended the job, or None if it hasn't.
         detour: The step or wait that this replay began instead of the ``expected`` one.
     """
 
-    def __init__(self, context: JobContext, last_step: str | None, expected: Stop | None) -> None:
-        super().__init__(context, last_step)
+    def __init__(self, expected: Stop | None) -> None:
         self.stop: Stop | None = None
         self.detour: str | None = None
         self._expected = expected
         # The name of the step that this attempt has recorded last, if any.
         self._last_recorded_step: str | None = None
 
-    def _note(self, step: Step) -> Step:
-        # Remember a step that was stored with its result. A wait has another kind.
-        if step.kind == "step" and step.result is not None:
+    def after_record(self, journal: Journal, step: Step) -> None:
+        # A wait has another kind.
+        if step.kind == "step":
             self._last_recorded_step = step.name
-        return super()._note(step)
 
-    def _check_may_begin(self, step: Step) -> None:
+    def before_begin(self, journal: Journal, step: Step) -> None:
         """Before a new step or wait, suspend if it is a detour, or if a step was just recorded."""
-        super()._check_may_begin(step)
         # Only the replay's first new step or wait has to be the expected one.
         expected = self._expected
         self._expected = None
         if expected and not expected.is_parallel and step.name != expected.before:
             self.detour = step.name
-            self.suspend(step.name, timedelta(0))
+            journal.suspend(step.name, timedelta(0))
         if self._last_recorded_step is not None:
-            self._suspend_for_replay(self._last_recorded_step, step.name)
+            self._suspend(journal, self._last_recorded_step, step.name)
 
-    def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
+    def after_return(self, journal: Journal) -> None:
         """When the handler returns after recording a step, suspend it for one more replay."""
-        super()._settle(error, suspension)
         # Don't replay a job whose cancellation the journal or the handler has noticed.
-        is_cancelled = self._cancel_requested or has_seen_stop(self.context)
-        if error is None and self._last_recorded_step is not None and not is_cancelled:
-            self._suspend_for_replay(self._last_recorded_step, None)
+        is_cancelled = journal.records.is_cancel_requested or has_seen_stop(journal.context)
+        if self._last_recorded_step is not None and not is_cancelled:
+            self._suspend(journal, self._last_recorded_step, None)
 
-    def _suspend_for_replay(self, after: str, before: str | None) -> NoReturn:
+    def _suspend(self, journal: Journal, after: str, before: str | None) -> NoReturn:
         """Remember where the handler was, and suspend the job without a delay."""
-        is_parallel = self._branches is not None and self._branches.is_concurrent
+        is_parallel = journal.branches is not None and journal.branches.is_concurrent
         self.stop = self.stop or Stop(after, before, is_parallel)
-        # Tell the base class that a step has suspended the job, and not only a wait.
-        self._is_suspended_by_step = True
-        self.suspend(before or after, timedelta(0))
+        journal.suspend(before or after, timedelta(0), by_step=True)
 
 
-def find_difference(context: JobContext, expected: Stop, *, has_returned: bool) -> str | None:
+def find_difference(
+    context: JobContext, expected: Stop, detour: str | None, *, has_returned: bool
+) -> str | None:
     """Describe how a replay has left the path of the attempt before it, or return None."""
     journal = context._journal
-    if isinstance(journal, ReplayingJournal) and journal.detour is not None:
-        return expected.explain(context, f"went on to {journal.detour!r}")
+    if detour is not None:
+        return expected.explain(context, f"went on to {detour!r}")
     if expected.before is None:
         is_same = has_returned
     else:

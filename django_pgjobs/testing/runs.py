@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from asyncio import CancelledError
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -25,7 +25,7 @@ from ..exceptions import AttemptError, InvalidPayload, LeaseLost, StorageUnavail
 from ..handler.context import JobContext, has_seen_stop
 from ..handler.errors import WORKER_FRAME_PATHS
 from ..handler.results import read_result
-from ..handler.steps.journal import Journal
+from ..handler.steps.journal import Journal, JournalHook
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..producer.handles.enqueued import get_job
@@ -37,7 +37,7 @@ from ..utils.parsing.errors import shorten
 from ..worker.attempts import Attempt
 from .assertions import as_request
 from .clock import undo_double_counting
-from .replays import ReplayingJournal, Stop, find_difference
+from .replays import Crash, Replay, Stop, find_difference
 from .worker import InlineWorker
 
 #: By default, jobs are taken for an endless loop after this many attempts, or after this many for
@@ -157,7 +157,7 @@ def run_jobs(
         raise ValueError(f"queue must be the name of a queue, not {queue!r}.")
     job_names = None if job is None else _list_names(job)
     runs: list[JobRun] = []
-    run_attempt = partial(_run_to_next_step, stops={}) if replay_steps else _run_to_end
+    run_attempt = partial(_run_to_next_step, stops={}) if replay_steps else _run
     # If the test has called advance() and also moved its frozen clock, count that time only once.
     undo_double_counting()
     with helper_calls, ExitStack() as stack:
@@ -242,11 +242,6 @@ def _claim_next(
     return None
 
 
-def _run_to_end(worker: InlineWorker, attempt: Attempt, last_step: str | None) -> list[JobRun]:
-    """Run an attempt in the ordinary way. Return a run for each job of its chunk."""
-    return _run(worker, attempt, partial(Journal, last_step=last_step))
-
-
 def _run_to_next_step(
     worker: InlineWorker, attempt: Attempt, last_step: str | None, stops: dict[int, Stop]
 ) -> list[JobRun]:
@@ -258,7 +253,8 @@ def _run_to_next_step(
     __tracebackhide__ = True
     context = attempt.context
     expected = stops.pop(attempt.job.id, None)
-    runs = _run(worker, attempt, partial(ReplayingJournal, last_step=last_step, expected=expected))
+    replay = Replay(expected)
+    runs = _run(worker, attempt, last_step, replay)
     outcome = runs[0].outcome
     error = runs[0].error
     # If this was a replay, compare its path, unless the handler has seen that it is cancelled and
@@ -266,26 +262,29 @@ def _run_to_next_step(
     if expected and not has_seen_stop(context):
         # A handler that has returned can still fail with a StepError, for skipping a step.
         has_returned = outcome is Outcome.COMPLETED or context._step_error is not None
-        if difference := find_difference(context, expected, has_returned=has_returned):
+        difference = find_difference(context, expected, replay.detour, has_returned=has_returned)
+        if difference:
             raise AssertionError(difference) from error
-    journal = context._journal
-    # If the journal has suspended the job for a replay, let it be claimed again at once.
-    if isinstance(journal, ReplayingJournal) and journal.stop and outcome is Outcome.SNOOZED:
-        stops[context.id] = journal.stop
+    # If the hook has suspended the job for a replay, let it be claimed again at once.
+    if replay.stop and outcome is Outcome.SNOOZED:
+        stops[context.id] = replay.stop
         worker.resume(attempt)
         return []
     return runs
 
 
 def _run(
-    worker: InlineWorker, attempt: Attempt, new_journal: Callable[[JobContext], Journal]
+    worker: InlineWorker, attempt: Attempt, last_step: str | None, *hooks: JournalHook
 ) -> list[JobRun]:
-    """Run an attempt and record its outcomes. Simulate a crash if it has reached ``last_step``."""
-    attempt.context._new_journal = new_journal
+    """Run an attempt, record its outcomes, and return a run for each job of its chunk.
+
+    Simulate a crash if it has reached ``last_step``.
+    """
+    crash = Crash(last_step)
+    attempt.context._new_journal = partial(Journal, hooks=[*hooks, crash])
     with _collect_errors() as errors:
         ended = worker.execute(attempt)
-    journal = attempt.context._journal
-    if journal is not None and journal.has_reached_last_step:
+    if crash.has_happened:
         worker.abandon(attempt)
         return [_build_run(attempt, Outcome.LOST)]
     worker.finish(ended)

@@ -33,6 +33,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from time import perf_counter
 from typing import Any, Final, NoReturn
@@ -87,25 +88,29 @@ class Call:
     def run(self) -> Any:
         """Return the step's result. Call its function unless the step has already finished."""
         journal = self.journal
+        records = journal.records
         step = self._enter()
         if step.result is None:
             with journal.running(step):
                 started = perf_counter()
                 try:
                     if self.atomic:
-                        finished = journal.finish_atomically(step, self._call_and_encode, started)
-                        return journal.read(finished)
+                        repeat = partial(journal.suspend, step.name, timedelta(0))
+                        function = self._call_and_encode
+                        finished = records.finish_atomically(step, function, started, repeat)
+                        return records.read(finished)
                     text = self._call_and_encode()
                 except Exception as error:
                     self._fail(step, error)
-                step = journal.finish(step, text, started)
-        return journal.read(step)
+                step = records.finish(step, text, started)
+        return records.read(step)
 
     async def arun(self) -> Any:
         """Like ``run``, for a function that may return an awaitable."""
         if self.atomic:
             return await sync_to_async(self.run)()
         journal = self.journal
+        records = journal.records
         step = await sync_to_async(self._enter)()
         if step.result is None:
             with journal.running(step):
@@ -122,8 +127,8 @@ class Call:
                     journal.raise_if_timed_out()
                 except Exception as error:
                     await sync_to_async(self._fail)(step, error)
-                step = await _await_shielded(sync_to_async(journal.finish)(step, text, started))
-        return journal.read(step)
+                step = await _await_shielded(sync_to_async(records.finish)(step, text, started))
+        return records.read(step)
 
     @interruptible
     def _call(self) -> Any:
@@ -187,7 +192,7 @@ class Call:
         if self._is_unstorable:
             # open() stores the step as unfinished, here with a note that its function succeeded.
             with suppress(Error, LeaseLost):
-                journal.open(step, is_unstorable=True)
+                journal.records.open(step, is_unstorable=True)
         # A step that runs only once has stored its start, which forbids another. If the error is a
         # snooze, clear that, because the function has asked to be called again.
         journal.forget_start(step, error)
@@ -197,7 +202,7 @@ class Call:
         if self._is_outage(error) or is_interrupted or journal.has_timed_out():
             raise error
         # The step may have been committed anyway, as when an on_commit hook raises.
-        if self.atomic and journal.has_finished(step):
+        if self.atomic and journal.records.has_finished(step):
             raise error
         # Retry for free after a shutdown signal, or if a migration is missing, unless the step or
         # the job must run only once.
@@ -213,7 +218,7 @@ class Call:
         max_tries = self.max_attempts or 1
         try_number = step.retries + 1
         # A step with retries keeps its tries while the job's circuit breaker is open.
-        is_free_retry = self._has_retries and journal.is_breaker_open()
+        is_free_retry = self._has_retries and journal.records.is_breaker_open()
         used_tries = step.retries if is_free_retry else try_number
         delay = self._next_backoff(try_number, error) if used_tries < max_tries else None
         if delay is None:
@@ -259,10 +264,10 @@ class Call:
     ) -> NoReturn:
         """Store the error, and suspend the job for ``delay``, until the step's next try."""
         journal = self.journal
-        journal.save_failure(replace(step, time_left=delay), error)
+        journal.records.save_failure(replace(step, time_left=delay), error)
         journal.failed_steps += 1
         message = "A step failed and will be retried: id=%s attempt=%s error=%s"
-        logger.warning(message, journal.job_id, try_number, class_path(error))
+        logger.warning(message, journal.context.id, try_number, class_path(error))
         journal.suspend(step.name, delay)
 
     @property
@@ -273,7 +278,7 @@ class Call:
         """Return whether the job's own database was down. The worker doesn't count that."""
         # A step without retries must pass on its function's own error, so ignore its causes.
         causes = error_chain(error) if self._has_retries else [error]
-        connection = self.journal.connection
+        connection = self.journal.records.connection
         return any(
             is_unavailable(cause) and find_failed_connection(cause) is connection
             for cause in causes

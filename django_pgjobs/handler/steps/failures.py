@@ -42,14 +42,16 @@ from .error_objects import (
     BOTOCORE_ERROR_PREFIX,
     FORMS,
     PYDANTIC_ERROR,
+    Unrecorded,
     build_pydantic_error,
+    integer_attributes,
     load_botocore_errors,
     load_relation_errors,
     message_with_params,
     pydantic_parts,
     recover_messages,
+    redact,
 )
-from .unrecorded import Unrecorded, integer_attributes, redact
 from .values import encode_within_size_limit
 
 #: How deep causes and nested errors are recorded.

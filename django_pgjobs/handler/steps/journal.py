@@ -15,7 +15,8 @@ Any other exception from a step or a wait, such as a suspension or a StepError, 
 attempt. A replay would not raise it, so the handler must not continue past it: its next step, or
 its return, raises it again. A suspension also replaces any error that follows it.
 
-The base class ``Records`` reads and writes the steps, and ``FailureRecords`` tracks the failures.
+A failure is *final* if retrying the job is pointless: the step has used its own ``max_attempts``,
+or the failure is recorded. Exceptions are compared by ``id()``, because they may define ``==``.
 """
 
 from __future__ import annotations
@@ -24,27 +25,30 @@ import itertools
 import sys
 import time
 from asyncio import CancelledError
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
+from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from asgiref.sync import sync_to_async
 from django.db import Error
 
+from ...definitions.gates.exhaustion import find_limit_exhausted
 from ...exceptions import JobTimeout, LeaseLost, StepError
-from ...outcomes import Cancel, Suspended, find_suspension
+from ...outcomes import Cancel, Retry, Snooze, Suspended, find_suspension
+from ...store.step_marks import mark_fatal, mark_replayed
 from ...store.steps import Step
-from ..output import Section
+from ..errors import error_chain
+from ..output import START, Section
 from ..timeouts import has_timed_out
 from . import branches
 from .branches import Branches, Deferred, Rank, deferrable, may_defer
-from .failure_records import FailureRecords, ids_in_chain
-from .raised import Failure, Halt
-from .records import enclosing_step
-from .values import name_problem
+from .failures import rebuild_with_stand_in
+from .records import Records, StepRetry, calling_step, enclosing_step, submitting_step
+from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
 
 if TYPE_CHECKING:
@@ -64,7 +68,52 @@ _TIME_MARGIN: Final = 1.5
 _ALWAYS_HALTING: Final = (StepError, Suspended)
 
 
-class Journal(FailureRecords):
+class _FailureState(Enum):
+    #: The handler has yet to receive it. Other branches may go first.
+    RAISED = auto()
+    #: The handler has received it, and may still continue past it or end with it.
+    RECEIVED = auto()
+    #: It is the step's outcome, which every replay raises again.
+    RECORDED = auto()
+
+
+@dataclass(slots=True)
+class _Failure:
+    """An exception from a step's function, which this attempt has raised or replayed."""
+
+    step: Step
+    error: BaseException
+    state: _FailureState
+    is_final: bool
+
+
+@dataclass(slots=True)
+class _Ending:
+    """Why the attempt must end. While the handler may go on, none of this is set."""
+
+    #: The first exception that has halted the attempt, and the name of the step that raised it.
+    halt: BaseException | None = None
+    halted_at: str | None = None
+    #: The exception that has suspended the attempt. Concurrent waits share it.
+    suspension: Suspended | None = None
+    #: Whether a step, and not only a wait, has suspended the attempt.
+    is_suspended_by_step: bool = False
+
+
+class JournalHook:
+    """Lets ``run_jobs()`` interrupt an attempt: each of these methods may suspend the journal."""
+
+    def before_begin(self, journal: Journal, step: Step) -> None:
+        """Called when a step or a wait without a result is allowed to begin."""
+
+    def after_record(self, journal: Journal, step: Step) -> None:
+        """Called when the outcome of a step or a wait has been stored."""
+
+    def after_return(self, journal: Journal) -> None:
+        """Called when the handler has returned, and the journal is settled."""
+
+
+class Journal:
     """The steps of one attempt.
 
     ``JobContext`` runs each step or wait inside ``call``, which notes how it ends. In there,
@@ -73,31 +122,44 @@ class Journal(FailureRecords):
     worker calls ``settle``.
 
     Attributes:
+        records: Reads and writes the steps.
         reached: The names of the steps and waits that the handler has called.
-
-    Args:
-        last_step: Tests simulate a crash by suspending the job as soon as this step is recorded.
+        branches: The concurrent steps and waits. None until the handler awaits its first one.
+        finished_steps: How many functions have succeeded in this attempt.
+        failed_steps: How many have failed, and are retried by their step.
+        retries: The failures of those steps, except the ones that a shutdown has caused.
+        free_retries: The job's counts of free retries, to store with the snooze before a retry.
+        failed_positions: The positions of the steps whose errors the handler has received.
     """
 
-    def __init__(self, context: JobContext, last_step: str | None = None) -> None:
-        super().__init__(context)
-        self._last_step = last_step
-        self.has_reached_last_step = False
+    def __init__(self, context: JobContext, hooks: Sequence[JournalHook] = ()) -> None:
+        self.context = context
+        self.records = Records(context, on_saved=self._note_saved)
         self.reached: set[str] = set()
+        self.branches: Branches | None = None
+        self.finished_steps = 0
+        self.failed_steps = 0
+        self.retries: list[StepRetry] = []
+        self.free_retries: str | None = None
+        self.failed_positions: set[int] = set()
+        self._hooks = hooks
+        self._ending = _Ending()
+        # The failures, by the name of their step.
+        self._failures: dict[str, _Failure] = {}
         # The stored names of the steps that this attempt has entered. Each is entered only once.
         self._used_names: set[str] = set()
-        # The steps that were about to run, whether or not their functions were then called.
-        self._steps_about_to_run: dict[str, Step] = {}
-        self._longest_step = timedelta(0)
-        self._failures: dict[str, Failure] = {}
-        # The first exception that has halted the attempt.
-        self._halt: Halt | None = None
-        # Whether a step, and not only a wait, has suspended the attempt.
-        self._is_suspended_by_step = False
         # The finished steps that the handler has yet to replay, numbered as they finished.
         self._steps_to_replay: dict[str, int] = {}
+        # The steps that were about to run, whether or not their functions were then called.
+        self._steps_about_to_run: dict[str, Step] = {}
+        # The positions of the steps that have begun and are not recorded yet.
+        self._running: dict[str, int] = {}
+        self._longest_step = timedelta(0)
         # Numbers the results of an async handler's new steps as they finish.
         self._new_result_turns = itertools.count()
+        # Where output outside of steps goes: the section after the last step whose result or error
+        # the handler has received. None drops that output.
+        self._section_after_step: Section | None = START
 
     # Run a step or a wait, and note what the handler gets from it.
 
@@ -108,22 +170,23 @@ class Journal(FailureRecords):
 
     async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
         """Async version of ``call``."""
-        self._branches = self._branches or Branches(self.has_timed_out)
+        self.branches = self.branches or Branches(self.has_timed_out)
         rank = partial(self._rank, name)
         with self._tracking_outcome(name):
             try:
                 with suppress(Deferred):
-                    return await self._branches.run(partial(deferrable, function), rank)
+                    return await self.branches.run(partial(deferrable, function), rank)
                 # The step is new, and had to wait while the other branches replayed their stored
                 # steps. Now run it.
-                return await self._branches.run(function, rank)
+                return await self.branches.run(function, rank)
             except Exception as error:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
                 # new failure: the handler must not react while that step has tries left.
+                ending = self._ending
                 failures = self._failures_with(error)
-                is_unrecorded = any(failure.step.result is None for failure in failures)
-                if is_unrecorded and self._is_suspended_by_step and self._suspension:
-                    raise self._suspension from None
+                is_new = any(failure.state is not _FailureState.RECORDED for failure in failures)
+                if is_new and ending.is_suspended_by_step and ending.suspension:
+                    raise ending.suspension from None
                 raise
 
     @contextmanager
@@ -142,15 +205,17 @@ class Journal(FailureRecords):
         """Note that the handler gets a step's failure, or an exception that halts it."""
         failures = self._failures_with(error)
         for failure in failures:
-            failure.has_reached_handler = True
+            if failure.state is _FailureState.RAISED:
+                failure.state = _FailureState.RECEIVED
             self._steps_to_replay.pop(failure.step.name, None)
             # Direct further output to the section after this step.
             self._section_after_step = Section(failure.step.position)
             self.failed_positions.add(failure.step.position)
         # A timeout needs no halt, because raise_if_timed_out() raises it again.
         halts = not failures and not isinstance(error, JobTimeout)
-        if halts and self._halt is None:
-            self._halt = Halt(error, name)
+        if halts and self._ending.halt is None:
+            self._ending.halt = error
+            self._ending.halted_at = name
         if isinstance(error, Suspended):
             # Drop further output: a finally block writes it again when the job really ends.
             self._section_after_step = None
@@ -161,7 +226,7 @@ class Journal(FailureRecords):
         self._steps_to_replay.pop(stored_name, None)
         # Direct further output to the section after this step. A step that middleware has repeated
         # is stored under its first name, without "#2".
-        if step := self._steps.get(stored_name) or self._steps.get(name):
+        if step := self.records.steps.get(stored_name) or self.records.steps.get(name):
             self._section_after_step = Section(step.position)
 
     def _rank(self, name: str, error: object) -> Rank:
@@ -171,9 +236,9 @@ class Journal(FailureRecords):
                 return Rank(branches.STORED_RESULT, turn=index)
             return Rank(branches.NEW_RESULT, turn=next(self._new_result_turns))
         if failures := self._failures_with(error):
-            step = failures[0].step
-            category = branches.STORED_FAILURE if step.result else branches.NEW_ERROR
-            return Rank(category, position=step.position)
+            is_recorded = failures[0].state is _FailureState.RECORDED
+            category = branches.STORED_FAILURE if is_recorded else branches.NEW_ERROR
+            return Rank(category, position=failures[0].step.position)
         if isinstance(error, Deferred):
             return Rank(branches.DEFERRED_STEP)
         return Rank(branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR)
@@ -187,7 +252,7 @@ class Journal(FailureRecords):
         """
         self._lift_halt_for_retry(name)
         self._check_call(name)
-        if not self._is_loaded:
+        if not self.records.is_loaded:
             self._load_for_replay()
         # By calling a step, the handler has continued past the failures that it has received.
         self._record_failures(self._unrecorded_failures())
@@ -197,6 +262,8 @@ class Journal(FailureRecords):
             step = replace(step, result=None, error=None)
         if step.result is None:
             self._check_may_begin(step)
+            for hook in self._hooks:
+                hook.before_begin(self, step)
         self._used_names.add(step.name)
         self._raise_stored_failure(step)
         if kind == "step":
@@ -206,11 +273,13 @@ class Journal(FailureRecords):
 
     def _lift_halt_for_retry(self, name: str) -> None:
         """Let the handler call the step that has halted it again. That isn't going past it."""
-        halt = self._halt
-        if halt and halt.step_name == name and not isinstance(halt.error, _ALWAYS_HALTING):
-            self._halt = None
+        ending = self._ending
+        is_retry = ending.halt is not None and ending.halted_at == name
+        if is_retry and not isinstance(ending.halt, _ALWAYS_HALTING):
+            ending.halt = None
+            ending.halted_at = None
             # Read the steps again, because this one may have been committed despite the error.
-            self._is_loaded = False
+            self.records.is_loaded = False
             self._used_names.discard(self._stored_name(name))
 
     def _check_call(self, name: str) -> None:
@@ -223,35 +292,18 @@ class Journal(FailureRecords):
                 f"Step {name!r} is inside step {outer!r}, which later attempts skip. Call it from "
                 "the handler instead."
             )
-        if self.connection.in_atomic_block:
+        if self.records.connection.in_atomic_block:
             raise StepError(
                 f"Step {name!r} is inside a transaction, whose rollback would undo its record. "
                 "Instead of @job(atomic=True) or transaction.atomic(), use step(…, atomic=True)."
             )
 
-    def raise_if_halted(self) -> None:
-        """Raise if the handler goes on although the attempt was halted."""
-        if self._halt is None:
-            return
-        error = self._halt.error
-        name = self._halt.step_name
-        if not isinstance(error, Suspended):
-            raise error
-        # After a suspension, calling a step is no mistake in another branch, or in a finally block
-        # that the suspension is passing through. That step runs when the job is resumed.
-        if self._branches or find_suspension(sys.exception()):
-            raise error
-        raise StepError(
-            f"Job {self.job_id} was suspended at {name!r}, but its handler went on. Don't catch "
-            "BaseException or use a bare except around a wait without raising the exception again."
-        )
-
     def _load_for_replay(self) -> None:
         """Read the stored steps, and note which of them have yet to be replayed."""
-        self.persist(self._load)
+        self.records.load()
         finished_names = [
             step.name
-            for step in self._steps.values()
+            for step in self.records.steps.values()
             if step.result and not step.stopped_early and step.name not in self._used_names
         ]
         self._steps_to_replay = {name: index for index, name in enumerate(finished_names)}
@@ -272,14 +324,14 @@ class Journal(FailureRecords):
         """Return the stored step or a new one. Raise StepError if the call contradicts it."""
         if name in self._used_names:
             raise StepError(
-                f"Job {self.job_id} uses the step name {name!r} twice. In a loop, put an id or a "
-                "counter in the name."
+                f"Job {self.context.id} uses the step name {name!r} twice. In a loop, put an id "
+                "or a counter in the name."
             )
-        step = self._steps.get(name) or self._new_step(name, kind, awaited_id)
+        step = self.records.steps.get(name) or self._new_step(name, kind, awaited_id)
         if step.kind != kind:
             raise StepError(
-                f"Job {self.job_id} has recorded {name!r} as a {step.kind!r} step, but the code "
-                f"now uses it as a {kind!r} step. Give the new step another name."
+                f"Job {self.context.id} has recorded {name!r} as a {step.kind!r} step, but the "
+                f"code now uses it as a {kind!r} step. Give the new step another name."
             )
         if step.requested_id != awaited_id:
             raise StepError(
@@ -289,13 +341,14 @@ class Journal(FailureRecords):
         return step
 
     def _new_step(self, name: str, kind: str, awaited_id: int | None) -> Step:
-        if max(len(self._steps), len(self._used_names)) >= MAX_STEPS:
+        if max(len(self.records.steps), len(self._used_names)) >= MAX_STEPS:
             raise StepError(
-                f"Job {self.job_id} can't add step {name!r}, because it already has {MAX_STEPS} "
-                "steps. For a long loop, use context.save_cursor() or enqueue a batch."
+                f"Job {self.context.id} can't add step {name!r}, because it already has "
+                f"{MAX_STEPS} steps. For a long loop, use context.save_cursor() or enqueue a "
+                "batch."
             )
-        self._last_position += 1
-        return Step(name, kind, self._last_position, awaited_id)
+        self.records.last_position += 1
+        return Step(name, kind, self.records.last_position, awaited_id)
 
     def _check_may_begin(self, step: Step) -> None:
         """Raise or suspend if a step without a result must not begin now."""
@@ -308,13 +361,14 @@ class Journal(FailureRecords):
         if step.kind == "step" and not (context._has_seen_stop or self.has_timed_out()):
             self._steps_about_to_run[step.name] = step
         # A job is "withdrawn" if it, or a workflow that it is a child of, has been superseded.
-        if self._cancel_requested or context.is_cancelled or is_withdrawn(self):
+        if self.records.is_cancel_requested or context.is_cancelled or is_withdrawn(self.records):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
         self.raise_if_timed_out()
-        if self._size >= MAX_BYTES:
+        if self.records.size >= MAX_BYTES:
             raise StepError(
-                f"Job {self.job_id} can't add step {step.name!r}, because its steps have reached "
-                f"{MAX_BYTES} bytes. Store large results in your own table, and return their ids."
+                f"Job {self.context.id} can't add step {step.name!r}, because its steps have "
+                f"reached {MAX_BYTES} bytes. Store large results in your own table, and return "
+                "their ids."
             )
         if step.kind == "step":
             self._suspend_if_unready(step)
@@ -326,7 +380,7 @@ class Journal(FailureRecords):
         # unfinished branch may have, and then this step must go on waiting. Otherwise it was an
         # operator, who wants the step to run now.
         backoff = timedelta(0)
-        if self._branches and self._unfinished_count > 1:
+        if self.branches and self.records.unfinished_count > 1:
             backoff = max(step.time_left or timedelta(0), timedelta(0))
         # The attempt's first step always begins, or the job might never advance.
         until_timeout = context.time_left if self.finished_steps else None
@@ -335,10 +389,9 @@ class Journal(FailureRecords):
             and timedelta(0) < until_timeout < self._longest_step * _TIME_MARGIN
         )
         if backoff or context.is_stopping or may_time_out:
-            self._is_suspended_by_step = True
-            self.suspend(step.name, backoff)
+            self.suspend(step.name, backoff, by_step=True)
 
-    # Call a step's function, or stop.
+    # Call a step's function, and keep track of the steps that are running.
 
     def start(self, step: Step, *, runs_once: bool) -> Step:
         """Prepare to call a step's function. Only the unusual cases below write to the database.
@@ -347,16 +400,15 @@ class Journal(FailureRecords):
         """
         if runs_once and step.is_started:
             self.context._step_error = StepError(
-                f"Step {step.name!r} of job {self.job_id} has already been started. It has "
+                f"Step {step.name!r} of job {self.context.id} has already been started. It has "
                 "max_attempts=1, so it will not run again. Check what it has done before you "
                 "retry the job, which runs the step again."
             )
             # Suspend, because the handler could catch the error. settle() raises it afterward.
-            self._is_suspended_by_step = True
-            self.suspend(step.name, timedelta(0))
+            self.suspend(step.name, timedelta(0), by_step=True)
         # Store the start of a step that runs once, or clear an earlier attempt's flags.
         if runs_once or step.is_started or step.stopped_early or step.is_unreached:
-            return self.open(replace(step, is_started=runs_once))
+            return self.records.open(replace(step, is_started=runs_once))
         return step
 
     @contextmanager
@@ -373,21 +425,94 @@ class Journal(FailureRecords):
             self._longest_step = max(self._longest_step, duration)
             enclosing_step.reset(token)
 
-    def _note(self, step: Step) -> Step:
-        """Remember a step that was just stored, and simulate a crash if it is ``last_step``."""
-        super()._note(step)
-        if step.name == self._last_step and step.result is not None:
-            self.has_reached_last_step = True
-            self._failures.clear()
-            self.suspend(step.name, timedelta(0))
+    def _note_saved(self, step: Step) -> None:
+        """Update the counts after a step's result or error has been stored."""
+        if step.error is None:
+            # The step may have failed earlier, if middleware has called the handler again.
+            self.failed_positions.discard(step.position)
+        if step.kind == "step" and step.error is None:
+            self.finished_steps += 1
+            self.context._has_saved_progress = True  # noqa: SLF001
+        if step.result is not None:
+            self.context.attempt = 1
+            # A timeout that counts from the latest progress starts over.
+            self.context._timeout_extension.note_progress()
+            for hook in self._hooks:
+                hook.after_record(self, step)
+
+    def forget_start(self, step: Step, error: BaseException | None) -> Step:
+        """Let a step that runs at most once start again, if ``error`` is a snooze."""
+        # A LimitExhausted is a Snooze too, and may be inside an exception group.
+        if step.is_started and error and isinstance(find_limit_exhausted(error) or error, Snooze):
+            return self.records.open(replace(step, is_started=False))
         return step
 
-    def suspend(self, name: str, delay: timedelta) -> NoReturn:
-        """End the attempt, to continue after ``delay`` at the latest."""
+    @property
+    def is_in_step(self) -> bool:
+        """Whether a step has begun and is not recorded yet. Any thread may ask."""
+        return bool(self._running)
+
+    def note_cancellation_seen(self, *, is_foreign_thread: bool) -> None:
+        """Note that the caller's step knows of a cancellation, and so may leave work undone.
+
+        ``is_foreign_thread`` means that the calling thread lacks the handler's context variables.
+        Such a thread may be working for any running step.
+        """
+        if name := calling_step():
+            self.records.stopped_steps.add(name)
+        elif is_foreign_thread or not self.branches:
+            self.records.stopped_steps.update(list(self._running))
+
+    def section(self, *, is_foreign_thread: bool) -> Section | None:
+        """Return the section of the output that the caller writes to, or None to drop its text.
+
+        A foreign thread, which lacks the handler's context variables, writes to the running step
+        if there is only one. So does any other thread while the handler is busy with a sync step.
+        """
+        name = enclosing_step.get() or submitting_step.get()
+        running = list(self._running)
+        may_work_for_step = is_foreign_thread or not self.branches
+        if name is None and may_work_for_step and len(running) == 1:
+            (name,) = running
+        position = self._running.get(name or "")
+        return self._section_after_step if position is None else Section(position, in_step=True)
+
+    # Stop the handler.
+
+    def suspend(self, name: str, delay: timedelta, *, by_step: bool = False) -> NoReturn:
+        """End the attempt, to continue after ``delay`` at the latest.
+
+        ``by_step`` says that ``name`` is a step that isn't running, and not a wait.
+        """
+        ending = self._ending
         # Only a step is ever running, and a wait is not.
-        if name in self._running:
-            self._is_suspended_by_step = True
-        super().suspend(name, delay)
+        if by_step or name in self._running:
+            ending.is_suspended_by_step = True
+        if output := self.context._output:
+            output.close_sections()
+        # Of concurrent waits, the one that ends first decides.
+        suspension = ending.suspension or Suspended(name, delay)
+        ending.suspension = suspension
+        suspension.delay = min(suspension.delay, delay)
+        raise suspension
+
+    def raise_if_halted(self) -> None:
+        """Raise if the handler goes on although the attempt was halted."""
+        error = self._ending.halt
+        name = self._ending.halted_at
+        if error is None:
+            return
+        if not isinstance(error, Suspended):
+            raise error
+        # After a suspension, calling a step is no mistake in another branch, or in a finally block
+        # that the suspension is passing through. That step runs when the job is resumed.
+        if self.branches or find_suspension(sys.exception()):
+            raise error
+        raise StepError(
+            f"Job {self.context.id} was suspended at {name!r}, but its handler went on. Don't "
+            "catch BaseException or use a bare except around a wait without raising the exception "
+            "again."
+        )
 
     def has_timed_out(self) -> bool:
         """Return whether the job has timed out."""
@@ -400,8 +525,52 @@ class Journal(FailureRecords):
 
     def abort(self) -> None:
         """Cancel the running async steps. Call this in their event loop."""
-        if self._branches is not None:
-            self._branches.abort()
+        if self.branches is not None:
+            self.branches.abort()
+
+    # Raise the failures of steps, and record them.
+
+    def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
+        """Raise the failure of a step, which the handler may catch and continue past."""
+        state = _FailureState.RECORDED if step.result == FAILED else _FailureState.RAISED
+        self._failures[step.name] = _Failure(step, error, state, is_final)
+        raise error
+
+    def _raise_stored_failure(self, step: Step) -> None:
+        """Raise a step's recorded failure, or one that the last attempt's handler never got."""
+        stored_error = self.records.decrypt(step.name, step.error or "{}")
+        # _save_unreceived_failures() sets "is_held".
+        if step.result == FAILED or stored_error.get("is_held"):
+            error, substitute_class = rebuild_with_stand_in(stored_error)
+            # If the error's class isn't loaded, a base class is raised. Tell operators which.
+            if substitute_class != step.replayed_as:
+                self.records.mark(mark_replayed, step.name, substitute_class)
+            self.fail(step, error, is_final=stored_error.get("is_final", True))
+
+    def last_failure(self) -> BaseException | None:
+        """Return the latest failure that the handler has received and not continued past."""
+        failures = self._unrecorded_failures()
+        return failures[-1].error if failures else None
+
+    def forget_failures(self) -> None:
+        """Drop the failures instead of storing them, as a crash would."""
+        self._failures.clear()
+
+    def _failures_with(self, error: object) -> list[_Failure]:
+        """Return the failures whose exception is this very object."""
+        return [failure for failure in list(self._failures.values()) if failure.error is error]
+
+    def _unrecorded_failures(self) -> list[_Failure]:
+        """Return the failures that the handler has received, and a replay wouldn't raise yet."""
+        failures = list(self._failures.values())
+        return [failure for failure in failures if failure.state is _FailureState.RECEIVED]
+
+    def _record_failures(self, failures: list[_Failure]) -> None:
+        """Store failures so that every replay raises them again."""
+        for failure in failures:
+            self.records.save_failure(replace(failure.step, result=FAILED), failure.error)
+            failure.state = _FailureState.RECORDED
+            failure.is_final = True
 
     # End the attempt.
 
@@ -415,8 +584,8 @@ class Journal(FailureRecords):
     async def asettle(self, error: BaseException | None) -> None:
         """Like ``settle``, after waiting for the steps that have begun."""
         suspension = self._suspension_before(error)
-        if self._branches is not None:
-            await self._branches.close()
+        if self.branches is not None:
+            await self.branches.close()
         # Use a thread only if there may be something to write.
         if self._failures or self._postponed_steps(error):
             await sync_to_async(self._settle)(error, suspension)
@@ -431,13 +600,21 @@ class Journal(FailureRecords):
         """
         if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
             return None
-        if self._halt is None or self.has_timed_out():
+        if self._ending.halt is None or self.has_timed_out():
             return None
         # A step's failure reaches the handler before the waits of other branches, so it stands,
         # unless another step has suspended the job.
-        if self._comes_from_step(error) and not self._is_suspended_by_step:
+        if self._comes_from_step(error) and not self._ending.is_suspended_by_step:
             return None
-        return find_suspension(self._halt.error)
+        return find_suspension(self._ending.halt)
+
+    def _comes_from_step(self, error: BaseException) -> bool:
+        """Return whether the handler's ``error`` is a step's failure, or was caused by one."""
+        cause_ids = _ids_in_chain(error)
+        if any(id(failure.error) in cause_ids for failure in self._unrecorded_failures()):
+            return True
+        # A recorded failure counts only as the error itself, or as its direct cause.
+        return bool(self._failures_with(error) or self._failures_with(error.__cause__))
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
         """Store the attempt's failures and open steps, and raise what replaces ``error``.
@@ -448,10 +625,10 @@ class Journal(FailureRecords):
         # suspension, for example.
         error = suspension or find_suspension(error) or error
         failures = self._unrecorded_failures()
-        if self._suspension and isinstance(error, Suspended | None):
+        if self._ending.suspension and isinstance(error, Suspended | None):
             # The next attempt raises the failures that the handler hasn't received yet.
             self._save_unreceived_failures()
-        cause_ids = ids_in_chain(error)
+        cause_ids = _ids_in_chain(error)
         is_interrupted = self._was_interrupted(error)
         has_ended_with_failure = any(id(failure.error) in cause_ids for failure in failures)
         if is_interrupted or has_ended_with_failure:
@@ -466,7 +643,7 @@ class Journal(FailureRecords):
         # Store the steps that didn't get to run, so that we can tell if a replay misses them.
         with suppress(Error, LeaseLost):
             for step in self._postponed_steps(error):
-                self.open(step)
+                self.records.open(step)
         self._mark_fatal_failures(error, cause_ids)
         # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
         # has returned although the attempt was halted, raise that too.
@@ -474,6 +651,8 @@ class Journal(FailureRecords):
             raise replacement
         if error is None:
             self.raise_if_halted()
+            for hook in self._hooks:
+                hook.after_return(self)
 
     def _was_interrupted(self, error: BaseException | None) -> bool:
         """Return whether the handler was stopped before it could react to its steps' failures."""
@@ -481,17 +660,97 @@ class Journal(FailureRecords):
             return True
         # Concurrent steps may have failed too, while gather() raised only the exception that
         # halts the attempt.
-        return self._halt is not None and not isinstance(self._halt.error, Suspended)
+        return not isinstance(self._ending.halt, Suspended | None)
+
+    def _save_unreceived_failures(self) -> None:
+        """Store the failures that the handler hasn't received, for the next attempt to raise."""
+        for failure in self._failures.values():
+            if failure.state is _FailureState.RAISED:
+                self.records.save_failure(
+                    failure.step, failure.error, is_held=True, is_final=failure.is_final
+                )
+
+    def _save_for_display(self, failures: list[_Failure], error: BaseException | None) -> None:
+        """Store the errors for operators to see. A replay runs these steps again."""
+        # These writes only show which step failed, so their errors must not replace the step's.
+        with suppress(Error, LeaseLost):
+            for failure in failures:
+                step = self.forget_start(failure.step, error)
+                self.records.save_failure(replace(step, retries=0), failure.error)
+                # Middleware may call the handler again.
+                self._used_names.discard(failure.step.name)
+                failure.state = _FailureState.RAISED
+
+    def _resume_at_once_if_partial(self) -> None:
+        """Resume a suspended job at once if a part of a recorded exception couldn't be stored.
+
+        If the handler needs the missing part, its replay then fails now, not after the wait.
+        """
+        # Resuming early is harmless for a wait, which keeps its deadline. A step that has
+        # suspended the job would lose its backoff.
+        ending = self._ending
+        if (
+            self.records.has_partial_failure
+            and ending.suspension
+            and not ending.is_suspended_by_step
+        ):
+            ending.suspension.delay = timedelta(0)
+
+    def _is_final_failure(
+        self,
+        error: BaseException | None,
+        cause_ids: set[int],
+        unrecorded: list[_Failure],
+        *,
+        is_interrupted: bool,
+    ) -> bool:
+        """Return whether the handler's ``error`` is a final failure, or wraps one.
+
+        Args:
+            cause_ids: The result of ``_ids_in_chain(error)``.
+            unrecorded: The failures that weren't recorded yet when the handler ended.
+            is_interrupted: The handler was stopped before it could react to them.
+        """
+        raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
+        raised_ids = set(map(id, raised))
+        if error is not None and not (is_interrupted or isinstance(error, Retry)):
+            # The handler may have wrapped a failure in an error of its own.
+            unrecorded_ids = {id(failure.error) for failure in unrecorded}
+            raised_ids.add(id(error.__cause__))
+            raised_ids |= cause_ids & unrecorded_ids
+        return any(
+            failure.is_final and id(failure.error) in raised_ids
+            for failure in self._failures.values()
+        )
+
+    def _mark_fatal_failures(self, error: BaseException | None, cause_ids: set[int]) -> None:
+        """Show operators which recorded failures have led to the handler's ``error``."""
+        names = [
+            failure.step.name
+            for failure in self._failures.values()
+            if failure.state is _FailureState.RECORDED and id(failure.error) in cause_ids
+        ]
+        if names and isinstance(error, Exception) and not isinstance(error, Snooze):
+            self.records.mark(mark_fatal, names)
 
     def _postponed_steps(self, error: BaseException | None) -> list[Step]:
         """Return the steps that the attempt leaves for the next one, and has not stored."""
         # A job that has recorded nothing starts over, and its arguments can still be replaced.
-        if not self._steps:
+        if not self.records.steps:
             return []
-        has_succeeded = error is None and self._halt is None
+        has_succeeded = error is None and self._ending.halt is None
         if has_succeeded:
             return []
         # Storing them needs the ORM thread, which may be stuck in an interrupted step.
-        if self._branches and (self.has_timed_out() or isinstance(error, CancelledError)):
+        if self.branches and (self.has_timed_out() or isinstance(error, CancelledError)):
             return []
-        return [step for name, step in self._steps_about_to_run.items() if name not in self._steps]
+        return [
+            step
+            for name, step in self._steps_about_to_run.items()
+            if name not in self.records.steps
+        ]
+
+
+def _ids_in_chain(error: BaseException | None) -> set[int]:
+    """Return the ``id()`` of an exception, and those of the exceptions that led to it."""
+    return set() if error is None else set(map(id, error_chain(error)))

@@ -1,8 +1,8 @@
 """Read and write the stored steps of a job. Each write checks the attempt's fencing token.
 
-``Records`` is the storage half of the journal. Its subclass in journal.py decides which steps run.
-A step's *outcome* is its result or its recorded failure, and an *open* step has none yet. A *mark*
-is a flag stored with a step, such as that it stopped early because of a cancellation.
+``Records`` is the storage of a journal (journal.py), which decides which steps run. A step's
+*outcome* is its result or its recorded failure, and an *open* step has none yet. A *mark* is a
+flag stored with a step, such as that it stopped early because of a cancellation.
 
 A handler's live output is stored in *sections*: one inside each step, and one after it. A section
 between steps is *closed* once the workflow has moved past it, so that a replay doesn't add its
@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from django.db import Error, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -31,10 +31,8 @@ from ...store.handlers import begin_record, skip_on_serialization_failure
 from ...store.outages import is_unavailable
 from ...store.step_marks import open_step
 from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
-from ..output import START, Section
 from ..persistence import retry_through_outage
 from ..transactions import HandlerTransaction
-from .branches import Branches
 from .failures import MAX_DETAIL_BYTES, encode_exception
 from .values import FAILED, StepCipher, job_may_have_secrets
 
@@ -54,12 +52,12 @@ _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
 enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
 
 #: In an executor's thread, the step that submitted the call, or "" for the handler itself.
-_calling_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
+submitting_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
 
 
 def calling_step() -> str | None:
     """Return the name of the step that the caller works for, also in an executor's thread."""
-    return enclosing_step.get() or _calling_step.get() or None
+    return enclosing_step.get() or submitting_step.get() or None
 
 
 def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
@@ -67,11 +65,11 @@ def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
     name = enclosing_step.get() or ""
 
     def run() -> T:
-        token = _calling_step.set(name)
+        token = submitting_step.set(name)
         try:
             return call()
         finally:
-            _calling_step.reset(token)
+            submitting_step.reset(token)
 
     return run
 
@@ -89,93 +87,45 @@ class StepRetry:
 class Records:
     """Reads and writes the steps of one attempt.
 
+    Args:
+        on_saved: Called with each step whose result or error has been stored.
+
     Attributes:
-        finished_steps: How many functions have succeeded in this attempt.
-        failed_steps: How many have failed, and are retried by their step.
-        retries: The failures of those steps, except the ones that a shutdown has caused.
-        free_retries: The job's counts of free retries, to store with the snooze before a retry.
-        failed_positions: The positions of the steps whose errors the handler has received.
+        steps: The steps that this attempt has read or written, by name.
+        is_loaded: Whether ``steps`` matches the database.
+        last_position: The highest so far. Steps are numbered in the order they are reached.
+        size: The bytes that the stored steps take.
+        unfinished_count: How many steps and waits were open or had stopped early at the last read.
+        is_cancel_requested: Whether the job's row had such a request when a step was last saved.
+        has_partial_failure: Whether a part of a recorded exception could not be stored.
         stopped_steps: The names of the steps whose functions have seen a cancellation.
     """
 
-    def __init__(self, context: JobContext) -> None:
+    def __init__(self, context: JobContext, on_saved: Callable[[Step], None]) -> None:
         self.job_id = context.id
         self.fence_token = context._fence_token
         self.context = context
-        self.finished_steps = 0
-        self.failed_steps = 0
-        self.retries: list[StepRetry] = []
-        self.free_retries: str | None = None
-        self.failed_positions: set[int] = set()
+        self.steps: dict[str, Step] = {}
+        # On a job's first claim, there is nothing to read.
+        self.is_loaded = context.claims == 1
+        self.last_position = 0
+        self.size = 0
+        self.unfinished_count = 0
+        self.is_cancel_requested = False
+        self.has_partial_failure = False
         self.stopped_steps: set[str] = set()
+        self._on_saved = on_saved
         # Encrypts and decrypts values so that only this job can read them.
         self._cipher = StepCipher(context.id, context.tenant_id)
-        self._steps: dict[str, Step] = {}
-        # Whether _steps matches the database. On a job's first claim, there is nothing to read.
-        self._is_loaded = context.claims == 1
-        # The highest position so far. Steps are numbered in the order in which they are reached.
-        self._last_position = 0
-        # The bytes that the stored steps take.
-        self._size = 0
-        # How many steps and waits were open or had stopped early when they were last read.
-        self._unfinished_count = 0
-        # Whether the job's row had a cancellation request when a step was last saved.
-        self._cancel_requested = False
-        # Whether a part of a recorded exception could not be stored.
-        self._has_partial_failure = False
-        # The exception that has suspended this attempt, if any. Concurrent waits share it.
-        self._suspension: Suspended | None = None
-        # The positions of the steps that have begun and are not recorded yet.
-        self._running: dict[str, int] = {}
-        # The concurrent steps and waits. None until the handler awaits its first one.
-        self._branches: Branches | None = None
-        # Where output outside of steps goes: the section after the last step whose result or error
-        # the handler has received. None drops that output.
-        self._section_after_step: Section | None = START
-
-    @property
-    def is_in_step(self) -> bool:
-        """Whether a step has begun and is not recorded yet. Any thread may ask."""
-        return bool(self._running)
-
-    @property
-    def size(self) -> int:
-        """The bytes that the stored steps take."""
-        return self._size
-
-    def stored_steps(self) -> list[Step]:
-        """Return the steps that this attempt has read or written."""
-        return list(self._steps.values())
-
-    def note_cancellation_seen(self, *, is_foreign_thread: bool) -> None:
-        """Note that the caller's step knows of a cancellation, and so may leave work undone.
-
-        ``is_foreign_thread`` means that the calling thread lacks the handler's context variables.
-        Such a thread may be working for any running step.
-        """
-        if name := calling_step():
-            self.stopped_steps.add(name)
-        elif is_foreign_thread or not self._branches:
-            self.stopped_steps.update(list(self._running))
-
-    def section(self, *, is_foreign_thread: bool) -> Section | None:
-        """Return the section of the output that the caller writes to, or None to drop its text.
-
-        A foreign thread, which lacks the handler's context variables, writes to the running step
-        if there is only one. So does any other thread while the handler is busy with a sync step.
-        """
-        name = enclosing_step.get() or _calling_step.get()
-        running = list(self._running)
-        may_work_for_step = is_foreign_thread or not self._branches
-        if name is None and may_work_for_step and len(running) == 1:
-            (name,) = running
-        position = self._running.get(name or "")
-        return self._section_after_step if position is None else Section(position, in_step=True)
 
     @property
     def connection(self) -> BaseDatabaseWrapper:
         """This thread's connection to the job's database."""
         return connections[self.context.database]
+
+    def list_steps(self) -> list[Step]:
+        """Return a copy of ``steps``, to which another thread may be adding."""
+        return list(self.steps.values())
 
     def finish(self, step: Step, text: str, started: float | None = None) -> Step:
         """Record and return a finished step.
@@ -195,8 +145,17 @@ class Records:
             raise
         return self._note(step)
 
-    def finish_atomically(self, step: Step, function: Callable[[], str], started: float) -> Step:
-        """Like ``finish``, in one transaction with the function that returns the text."""
+    def finish_atomically(
+        self,
+        step: Step,
+        function: Callable[[], str],
+        started: float,
+        repeat: Callable[[], object],
+    ) -> Step:
+        """Like ``finish``, in one transaction with the function that returns the text.
+
+        ``repeat`` suspends the job, so that the step runs again.
+        """
         self.persist(self.connection.ensure_connection)
         handler_transaction = HandlerTransaction(self.context)
         session = self.connection.connection
@@ -211,7 +170,7 @@ class Records:
             # After a conflict with another transaction, run the step again without counting it.
             if handler_transaction.may_repeat_after(error):
                 try:
-                    self.suspend(step.name, timedelta(0))
+                    repeat()
                 except Suspended as suspension:
                     raise suspension from error
             # The handler can't go on if it has lost the state of its session, such as an advisory
@@ -234,10 +193,10 @@ class Records:
         details (see failures.py). Otherwise it is only for operators to see.
         """
         is_replayed = step.result == FAILED or "is_held" in notes
-        has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
+        has_room = is_replayed and self.size < _DETAILS_UNTIL_BYTES
         stored = encode_exception(error, MAX_DETAIL_BYTES if has_room else 0)
         self.write(replace(step, error=self._encrypt(step, encode(stored | notes))))
-        self._has_partial_failure |= step.result == FAILED and stored["is_partial"]
+        self.has_partial_failure |= step.result == FAILED and stored["is_partial"]
 
     def write(self, step: Step) -> None:
         """Store a step as it is. Without a result, a replay runs it again."""
@@ -251,7 +210,7 @@ class Records:
         """
         step = replace(step, result=None, error=None, stopped_early=False, is_unreached=False)
         self.persist(partial(self._write_open_step, step, is_unstorable=is_unstorable))
-        self._steps[step.name] = step
+        self.steps[step.name] = step
         return step
 
     def mark(self, statement: Callable[..., None], *arguments: object) -> None:
@@ -266,8 +225,8 @@ class Records:
 
     def has_finished(self, step: Step) -> bool:
         """Ask the database whether a step has its result."""
-        self.persist(self._load)
-        return step.name in self._steps and self._steps[step.name].result is not None
+        self.load()
+        return step.name in self.steps and self.steps[step.name].result is not None
 
     def is_breaker_open(self) -> bool:
         """Ask the database whether the job's circuit breaker excuses a failure."""
@@ -286,16 +245,6 @@ class Records:
         """Return a stored value of this job as parsed JSON."""
         return self._cipher.decrypt(name, stored)
 
-    def suspend(self, name: str, delay: timedelta) -> NoReturn:
-        """End the attempt, to continue after ``delay`` at the latest."""
-        if output := self.context._output:
-            output.close_sections()
-        # Of concurrent waits, the one that ends first decides.
-        suspension = self._suspension or Suspended(name, delay)
-        self._suspension = suspension
-        suspension.delay = min(suspension.delay, delay)
-        raise suspension
-
     def lost(self) -> LeaseLost:
         """Return the error for a write that the fencing check has rejected."""
         return LeaseLost(
@@ -305,20 +254,23 @@ class Records:
             fence_token=self.fence_token,
         )
 
-    def _load(self) -> None:
+    def load(self) -> None:
         """Read the job's steps from the database, or raise LeaseLost."""
+        self.persist(self._load)
+
+    def _load(self) -> None:
         # Taking over the job's cursor fences off earlier attempts: it waits for a step that one of
         # them is committing, and makes their later writes fail.
         if not take_cursor(self.connection, self.job_id, self.fence_token):
             raise self.lost()
-        self._steps = {step.name: step for step in read_steps(self.connection, self.job_id)}
-        positions = (step.position for step in self._steps.values())
-        self._last_position = max([self._last_position, *positions])
-        self._size = sum(step.size for step in self._steps.values())
-        self._unfinished_count = sum(
-            step.result is None or step.stopped_early for step in self._steps.values()
+        self.steps = {step.name: step for step in read_steps(self.connection, self.job_id)}
+        positions = (step.position for step in self.steps.values())
+        self.last_position = max([self.last_position, *positions])
+        self.size = sum(step.size for step in self.steps.values())
+        self.unfinished_count = sum(
+            step.result is None or step.stopped_early for step in self.steps.values()
         )
-        self._is_loaded = True
+        self.is_loaded = True
 
     def _encrypt(self, step: Step, text: str) -> str:
         # An on_failure job may have inherited encrypted arguments.
@@ -349,7 +301,7 @@ class Records:
             saved = save_step(connection, self.job_id, self.fence_token, step, duration)
             if saved is None:
                 raise self.lost()
-            self._cancel_requested = saved.cancel_requested
+            self.is_cancel_requested = saved.cancel_requested
             # The job has used attempts, which it gets back now that a step has an outcome.
             if saved.has_failures and step.result is not None:
                 with skip_on_serialization_failure(connection):
@@ -377,17 +329,8 @@ class Records:
             time.sleep(_RESET_PAUSE)
 
     def _note(self, step: Step) -> Step:
-        """Update this object's copy and counts after a step has been stored, and return it."""
-        self._steps[step.name] = step
-        if step.error is None:
-            # The step may have failed earlier, if middleware has called the handler again.
-            self.failed_positions.discard(step.position)
-        self._size += step.size
-        if step.kind == "step" and step.error is None:
-            self.finished_steps += 1
-            self.context._has_saved_progress = True  # noqa: SLF001
-        if step.result is not None:
-            self.context.attempt = 1
-            # A timeout that counts from the latest progress starts over.
-            self.context._timeout_extension.note_progress()
+        """Update this object's copy after a step has been stored, and return the step."""
+        self.steps[step.name] = step
+        self.size += step.size
+        self._on_saved(step)
         return step

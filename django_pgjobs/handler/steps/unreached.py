@@ -39,7 +39,7 @@ def may_have_unreached_steps(context: JobContext) -> bool:
     if context._has_seen_stop or has_timed_out(context):
         return False
     if context._journal is not None:
-        return any(step.is_unfinished for step in context._journal.stored_steps())
+        return any(step.is_unfinished for step in context._journal.records.list_steps())
     # The handler may have returned before its first step.
     return context._has_steps  # noqa: SLF001
 
@@ -58,7 +58,7 @@ def report_unreached_steps(context: JobContext) -> None:
             _query_or_none(context, partial(read_steps, connection, context.id)) or []
         )
     else:
-        steps = journal.stored_steps()
+        steps = journal.records.list_steps()
     names = [
         step.name
         for step in steps

@@ -46,6 +46,7 @@ from ...utils.parsing import (
 )
 from ..results import decode_parent
 from .journal import MAX_BYTES, Journal
+from .records import Records
 from .values import name_problem
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -95,70 +96,72 @@ def sleep(journal: Journal, name: str, duration: Deadline) -> None:
     if step.result is None:
         # A wait that isn't stored yet has no time_left.
         if step.time_left is None or step.time_left > timedelta(0):
-            wait = _store_wait(journal, step, duration)
+            wait = _store_wait(journal.records, step, duration)
             _suspend_until_deadline(journal, step, wait)
-        journal.finish(step, "null")
+        journal.records.finish(step, "null")
 
 
 def receive(
     journal: Journal, name: str, on: str | Sequence[str] | None, timeout: Deadline | None
 ) -> Message:
     """Return the oldest unread message, once there is one or the wait has timed out."""
+    records = journal.records
     step = journal.enter(name, "receive")
     if step.result is None:
         # step.message is the name of the message that this wait has taken, if any.
         if step.message is None:
             step.topics = None if on is None else _parse_topics(name, on)
-        wait = _store_wait(journal, step, timeout)
+        wait = _store_wait(records, step, timeout)
         if wait.message is None:
             # Suspend until the deadline, or until it is time to recheck an unread message.
             # unread_for is the age of the job's newest unread message, whatever its name.
             at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
             _suspend_until_deadline(journal, step, wait, max(at_most, _RECHECK_UNREAD_AFTER))
             # The deadline has passed. Let open transactions commit their messages, and look again.
-            journal.persist(lambda: _wait_for_senders(journal, step))
-            wait = _store_wait(journal, step, timeout)
+            records.persist(lambda: _wait_for_senders(journal, step))
+            wait = _store_wait(records, step, timeout)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
-            text = encode(journal.decrypt(wait.message or name, wait.payload or "null"))
+            text = encode(records.decrypt(wait.message or name, wait.payload or "null"))
         except EncryptionKeyMissing:
             # Store that the wait has ended. The worker requeues the job with a delay, and a wait
             # that is still open would resume it at once, because its message is there.
-            journal.write(step)
+            records.write(step)
             raise
-        step = journal.finish(step, text)
+        step = records.finish(step, text)
     if step.timed_out:
         return Message(arrived=False)
     # A further message on a topic is stored as "topic#key", so strip that suffix.
     sent_name = step.message or name
     topics = step.topics or [name]
     topic = sent_name if sent_name in topics else sent_name.rpartition("#")[0]
-    return Message(arrived=True, value=journal.read(step), name=topic)
+    return Message(arrived=True, value=records.read(step), name=topic)
 
 
 def wait_for(
     journal: Journal, name: str, kind: str, awaited: object, timeout: Deadline | None
 ) -> list[EndedParent] | None:
     """Return the outcomes of a job or a batch once it has finished, or None after the timeout."""
+    records = journal.records
     awaited_id = _parse_awaited_id(name, kind, awaited)
     step = journal.enter(name, kind, awaited_id)
     if step.result is None:
         # A wait that has ended lacks its result only if that was erased.
         if step.has_ended:
             _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
-        shard, outcomes = _read_outcomes(journal, step, awaited_id)
-        is_on_this_shard = shard == journal.connection.alias
+        shard, outcomes = _read_outcomes(records, step, awaited_id)
+        is_on_this_shard = shard == records.connection.alias
         # _read_outcomes() changes the id if the awaited job has been superseded.
         awaits_successor = step.awaited_id != awaited_id
         if outcomes is None or not step.is_stored or awaits_successor:
-            wait = _store_wait(journal, step, timeout, is_watched=is_on_this_shard)
+            wait = _store_wait(records, step, timeout, is_watched=is_on_this_shard)
             if outcomes is None:
                 at_most = LONGEST_DURATION if is_on_this_shard else _POLL_OTHER_SHARD_EVERY
                 _suspend_until_deadline(journal, step, wait, at_most)
-        step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
+        step = records.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     if step.timed_out:
         return None
-    return [decode_parent(*outcome) for outcome in journal.decrypt(step.name, step.result or "[]")]
+    return [decode_parent(*outcome) for outcome in records.decrypt(step.name, step.result or "[]")]
 
 
 def _parse_topics(name: str, on: object) -> list[str]:
@@ -185,7 +188,7 @@ def _parse_deadline(step: Step, deadline: Deadline | None) -> timedelta | dateti
 
 
 def _store_wait(
-    journal: Journal, step: Step, deadline: Deadline | None, *, is_watched: bool = False
+    records: Records, step: Step, deadline: Deadline | None, *, is_watched: bool = False
 ) -> Wait:
     """Store a wait unless it exists, and return its remaining time and any message for it.
 
@@ -193,12 +196,12 @@ def _store_wait(
     resumes the job when that has finished.
     """
     timeout = _parse_deadline(step, deadline)
-    attempt = journal.job_id, journal.fence_token
-    wait = journal.persist(
-        lambda: begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
+    attempt = records.job_id, records.fence_token
+    wait = records.persist(
+        lambda: begin_wait(records.connection, *attempt, step, timeout, is_watched=is_watched)
     )
     if wait is None:
-        raise journal.lost()
+        raise records.lost()
     return wait
 
 
@@ -217,16 +220,17 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
     This also *closes* the message's name, so that a later ``send()`` is refused. If a sender's
     transaction stays open for too long, the job is suspended and checks again.
     """
-    connection = journal.connection
+    records = journal.records
+    connection = records.connection
     topics = step.topics or [step.name]
     try:
         with transaction.atomic(using=connection.alias):
             previous = limit_lock_wait(connection, timeout=_LOCK_TIMEOUT)
             for topic in topics:
-                if not close_message(connection, journal.job_id, journal.fence_token, topic):
-                    raise journal.lost()
+                if not close_message(connection, records.job_id, records.fence_token, topic):
+                    raise records.lost()
             # Also wait for the transactions that have sent further messages on these topics.
-            wait_for_streams(connection, journal.job_id, topics)
+            wait_for_streams(connection, records.job_id, topics)
             limit_lock_wait(connection, timeout=previous)
             # With ``on``, undo the closing, because later waits may receive on the same topics.
             transaction.set_rollback(step.topics is not None, using=connection.alias)
@@ -239,7 +243,7 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
     journal.suspend(step.name, _RETRY_TIMEOUT_AFTER)
 
 
-def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str | None, str | None]:
+def _read_outcomes(records: Records, step: Step, awaited_id: int) -> tuple[str | None, str | None]:
     """Return the shard of what a step waits for, and its encoded outcomes if it has finished.
 
     Both are None while the job or batch may be on an unreachable shard, so the wait goes on. A
@@ -250,22 +254,22 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         alias = get_settings().database
         # Try the cheap check for unfinished jobs first. read_awaited() queries every history
         # partition, and planning that takes longer than the rest of a wait.
-        awaited = check_awaited(connections[alias], journal.job_id, step) or read_awaited(
+        awaited = check_awaited(connections[alias], records.job_id, step) or read_awaited(
             connections[alias],
             step,
             max_bytes=MAX_OUTCOME_BYTES,
             large_bytes=get_settings().max_payload_bytes,
-            room_for_large=min(MAX_OUTCOME_BYTES, _LARGE_RESULTS_UNTIL_BYTES - journal.size),
+            room_for_large=min(MAX_OUTCOME_BYTES, _LARGE_RESULTS_UNTIL_BYTES - records.size),
         )
         return (alias, awaited) if awaited.is_known else None
 
     try:
         # ask_for() calls read() on each shard until one knows the job or batch.
-        answer = journal.persist(lambda: ask_for(awaited_id, read))
+        answer = records.persist(lambda: ask_for(awaited_id, read))
     except ShardUnavailable as error:
         logger.warning(
             "A wait could not be checked, because a shard is unreachable: id=%s shards=%s",
-            journal.job_id,
+            records.job_id,
             ",".join(error.errors),
         )
         return None, None
@@ -274,7 +278,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
     alias, awaited = answer
     if awaited.successor_id:
         step.follow(awaited.successor_id)
-        return _read_outcomes(journal, step, awaited.successor_id)
+        return _read_outcomes(records, step, awaited.successor_id)
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
     if awaited.has_lost_results:

@@ -13,7 +13,7 @@ from django_pgjobs.definitions.privacy.masking import (
     mask_positional,
     mask_text,
 )
-from django_pgjobs.handler.steps.unrecorded import redact
+from django_pgjobs.handler.steps.error_objects import redact
 
 
 @pytest.mark.parametrize("kind", [list, tuple, set, frozenset, Typed])
