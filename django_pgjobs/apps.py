@@ -136,7 +136,8 @@ def _before_migrate(
 
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
-    from .migrations._sql import created_names, make_tables  # noqa: PLC0415
+    from .migrations._sql import make_tables  # noqa: PLC0415
+    from .store.ddl import created_names  # noqa: PLC0415
 
     for alias in get_shards():
         # Until _after_migrate(), add advice to the error if a project's migration uses our tables
@@ -192,33 +193,49 @@ def _warn_of_unfinished_jobs(alias: str) -> None:
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Prepare a job database once all of our migrations are applied.
-
-    A new database gets its shard number and its environment. Sequences that lag behind restored
-    rows are advanced. The hooks, jobs and schedules that the code declares are stored.
+    """Prepare a database once all of our migrations are applied.
 
     ``flush`` also sends this signal, without a plan.
     """
     # These need the app registry.
+    from .migrations._dependencies import advise_on_error  # noqa: PLC0415
+    from .migrations._sql import create_cached_plans  # noqa: PLC0415
+    from .monitoring.database.schema import list_unapplied_migrations  # noqa: PLC0415
+
+    for alias in get_shards():
+        if advise_on_error in (wrappers := connections[alias].execute_wrappers):
+            wrappers.remove(advise_on_error)
+    is_flush = "plan" not in kwargs
+    holds_jobs = using in get_shards()
+    # A database that holds no jobs may hold them under other settings.
+    gets_plans = not is_flush and router.allow_migrate(using, "django_pgjobs")
+    if not (holds_jobs or gets_plans):
+        return
+    if not is_flush and list_unapplied_migrations(connections[using]):
+        return
+    if gets_plans:
+        create_cached_plans(connections[using])
+    if holds_jobs:
+        _prepare_job_database(using, verbosity, is_flush=is_flush)
+        _warn_of_changed_meanings(using, kwargs.get("plan"))
+
+
+def _prepare_job_database(using: str, verbosity: int, *, is_flush: bool) -> None:
+    """Store what no migration can know.
+
+    A new database gets its shard number and its environment. Sequences that lag behind restored
+    rows are advanced. The hooks, jobs and schedules that the code declares are stored.
+    """
+    # These need the app registry.
     from .definitions.declarations import list_declarations  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
-    from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
-    from .monitoring.database.schema import list_unapplied_migrations  # noqa: PLC0415
     from .operations.schedules.declared_schedules import synchronize  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.restores import advance_sequences  # noqa: PLC0415
 
-    for alias in get_shards():
-        if advise_on_error in (wrappers := connections[alias].execute_wrappers):
-            wrappers.remove(advise_on_error)
-    is_flush = "plan" not in kwargs
-    if using not in get_shards():
-        return
-    if not is_flush and list_unapplied_migrations(connections[using]):
-        return
     settings = get_settings()
     connection = connections[using]
     if find_own_schema(connection) is None:
@@ -242,7 +259,6 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
-    _warn_of_changed_meanings(using, kwargs.get("plan"))
 
 
 def _number_new_shard(alias: str, verbosity: int) -> None:

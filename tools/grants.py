@@ -390,7 +390,7 @@ _HEADER: Final = """\
 
 def our_relations() -> list[str]:
     """Return the names of our tables and sequences, and of Django's record of migrations."""
-    from django_pgjobs.migrations._sql import created_names  # noqa: PLC0415
+    from django_pgjobs.store.ddl import created_names  # noqa: PLC0415
 
     names = created_names(kinds=["TABLE", "SEQUENCE"])
     return [*sorted(name for name in names if not name.endswith("_default")), _MIGRATIONS]

@@ -16,8 +16,8 @@ from django.core.management.base import CommandError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
-from ..migrations._sql import callable_functions
 from ..operations.access.grants import ROW_RULES, read_grants
+from ..store.ddl import CACHED_PLAN_NAME, callable_functions
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
 from ..store.roles import list_policy_roles
 
@@ -40,6 +40,15 @@ DO $$ DECLARE part regclass; BEGIN
         WHERE inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
     LOOP EXECUTE 'ALTER TABLE ' || part || ' ENABLE ROW LEVEL SECURITY'; END LOOP;
 END $$;"""
+
+_GRANT_CACHED_PLANS: Final = f"""\
+DO $$ DECLARE plan regprocedure; BEGIN
+    FOR plan IN SELECT oid FROM pg_proc
+        WHERE pronamespace = quote_ident(current_schema())::regnamespace
+            AND proname ~ '{CACHED_PLAN_NAME}'
+    LOOP EXECUTE 'GRANT EXECUTE ON FUNCTION ' || plan || ' TO ' || current_setting('pgjobs.roles');
+    END LOOP;
+END $$;"""  # noqa: S608
 
 
 def role_script(
@@ -78,6 +87,7 @@ def role_script(
     # runs with the caller's privileges.
     functions = ", ".join(callable_functions())
     lines += [f"GRANT EXECUTE ON FUNCTION {functions} TO {name};" for name in quoted.values()]
+    lines += _cached_plan_grants(quoted)
     lines += _grants(quoted)
     if "maintenance" in quoted:
         lines += _membership(owner, quoted["maintenance"])
@@ -127,6 +137,15 @@ def _check_names(
         else:
             continue
         raise CommandError(f"--{role}: {name} {problem}. Create a separate role.")
+
+
+def _cached_plan_grants(quoted: Mapping[str, str]) -> list[str]:
+    names = sql.Literal(", ".join(quoted.values())).as_string(None)
+    return [
+        "-- The cached plans, with those of the previous release if this database has them.",
+        f"SET LOCAL pgjobs.roles = {names};",
+        _GRANT_CACHED_PLANS,
+    ]
 
 
 def _grants(quoted: Mapping[str, str]) -> list[str]:

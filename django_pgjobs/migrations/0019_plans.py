@@ -1,13 +1,9 @@
-"""Runs ``sql/0019_plans.up.sql``."""
+"""Does nothing. Its release changed only cached plans, which are in no migration."""
 
 from __future__ import annotations
 
 from django.db import migrations
 
-from ._sql import RunNamedSQL
-
 
 class Migration(migrations.Migration):
     dependencies = [("django_pgjobs", "0018_progress_times")]
-
-    operations = [RunNamedSQL("0019_plans", state_operations=[])]

@@ -1,13 +1,9 @@
-"""Runs ``sql/0032_plans.up.sql``."""
+"""Does nothing. Its release changed only cached plans, which are in no migration."""
 
 from __future__ import annotations
 
 from django.db import migrations
 
-from ._sql import RunNamedSQL
-
 
 class Migration(migrations.Migration):
     dependencies = [("django_pgjobs", "0031_plans")]
-
-    operations = [RunNamedSQL("0032_plans", state_operations=[])]

@@ -1,4 +1,4 @@
-"""Runs ``sql/0054_defaults.up.sql``."""
+"""Runs ``sql/0054.functions.up.sql`` and ``sql/0054_defaults.up.sql``."""
 
 from __future__ import annotations
 
@@ -62,4 +62,7 @@ STATE_OPERATIONS = [
 class Migration(migrations.Migration):
     dependencies = [("django_pgjobs", "0053_plans")]
 
-    operations = [RunNamedSQL("0054_defaults", state_operations=STATE_OPERATIONS)]
+    operations = [
+        RunNamedSQL("0054.functions", state_operations=[]),
+        RunNamedSQL("0054_defaults", state_operations=STATE_OPERATIONS),
+    ]

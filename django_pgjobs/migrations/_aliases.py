@@ -13,9 +13,9 @@ from typing import Any
 from django.db import OperationalError, connections
 
 from ..conf import get_shards
+from ..store.ddl import created_names
 from ..store.replicas import locate_alias
 from ._names import find_clashes, find_clashing_models, find_own_schema
-from ._sql import created_names
 
 
 def must_leave_out(alias: str, plan: Sequence[tuple[Any, bool]]) -> bool:

@@ -10,7 +10,7 @@ from typing import Any
 from django.db import ProgrammingError
 from django.db.migrations.executor import MigrationExecutor
 
-from ._sql import created_names
+from ..store.ddl import created_names
 
 
 def advise_on_error(

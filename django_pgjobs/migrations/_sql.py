@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Sequence
+import sys
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from time import sleep
 from typing import Final
 
 from django.core.management.base import CommandError
-from django.db import DatabaseError, migrations, router, transaction
+from django.db import (
+    DatabaseError,
+    IntegrityError,
+    ProgrammingError,
+    migrations,
+    router,
+    transaction,
+)
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
 from psycopg import errors
 
+from ..store.ddl import CACHED_PLAN_NAME, read_cached_plans, read_ddl, read_functions
+from ..store.ddl import created_names as created_names  # noqa: PLC0414
 from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
 from ._waiting import Sessions, cancellation_error, describe, find_lock_holders, watch
@@ -31,8 +40,22 @@ LOCK_TIMEOUTS: Final = (0.1, 0.1, 0.2, 0.2, 0.4, 0.4, 0.8, 0.8, *[1.5] * 18)
 #: The shortest ``lock_timeout``, since zero turns it off.
 _NO_WAIT: Final = 0.001
 
-#: Only migrate and maintenance call these.
-_OWNER_FUNCTIONS: Final = ("pgjobs_advance_sequence", "pgjobs_advance_sequences")
+#: Those of every release, because some return the type job_status, which can't be dropped before.
+_DROP_CACHED_PLANS: Final = f"""\
+DO $$
+DECLARE
+    plan regprocedure;
+BEGIN
+    FOR plan IN
+        SELECT oid FROM pg_proc
+        WHERE pronamespace = to_regnamespace(quote_ident(current_schema()))
+            AND proname ~ '{CACHED_PLAN_NAME}'
+    LOOP
+        EXECUTE 'DROP FUNCTION ' || plan;
+    END LOOP;
+END
+$$;
+"""  # noqa: S608
 
 
 def read_sql(name: str) -> str:
@@ -40,29 +63,42 @@ def read_sql(name: str) -> str:
     return (FOLDER / f"{name}.sql").read_text(encoding="utf-8")
 
 
-def read_migrations() -> list[str]:
-    """Return the SQL that creates the current schema in an empty database, in order."""
-    return [path.read_text(encoding="utf-8") for path in sorted(FOLDER.glob("*.up.sql"))]
-
-
-def created_names(*texts: str, kinds: Collection[str] = ("TABLE", "SEQUENCE", "TYPE")) -> set[str]:
-    """Return the names of the objects that some SQL creates; by default, all migrations."""
-    pattern = rf"^CREATE (?:UNLOGGED )?(?:{'|'.join(kinds)}) (\w+)"
-    return set(re.findall(pattern, "\n".join(texts or read_migrations()), re.MULTILINE))
-
-
-def callable_functions() -> list[str]:
-    """Return the functions that roles need to call, including those of earlier releases."""
-    triggers = re.findall(r"(\w+)\(\)\s+RETURNS trigger", "\n".join(read_migrations()))
-    return sorted(created_names(kinds=["FUNCTION"]).difference(triggers, _OWNER_FUNCTIONS))
-
-
 def make_tables(connection: BaseDatabaseWrapper) -> None:
     """Create all tables, unless they exist."""
     _require_postgresql(connection)
     if find_own_schema(connection) is None:
-        for text in read_migrations():
-            run_script(connection, text)
+        run_script(connection, read_ddl())
+
+
+def create_cached_plans(connection: BaseDatabaseWrapper) -> None:
+    """Create the cached plans that are missing. Other releases may still call any others.
+
+    They are in no migration, because a process that lacks one sends the plain statement instead.
+    For the same reason, a role that can't create them only gets a warning.
+    """
+    if (schema := find_own_schema(connection)) is None:
+        return
+    plans = read_cached_plans()
+    with connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT proname::text FROM pg_proc "
+            "WHERE pronamespace = to_regnamespace(quote_ident(%s))",
+            [schema],
+        )
+        existing = {name for (name,) in cursor.fetchall()}
+    for name in sorted(plans.keys() - existing):
+        try:
+            _execute_script(connection, plans[name], lock_timeout=0)
+        except (IntegrityError, ProgrammingError) as error:
+            if isinstance(error.__cause__, errors.DuplicateFunction | errors.UniqueViolation):
+                # Another migrate was faster.
+                continue
+            sys.stderr.write(
+                f"Warning: could not create the cached plans in database {connection.alias!r}: "
+                f"{str(error).splitlines()[0]}. Jobs use more of the server's CPU until you run "
+                "migrate as the owner of the tables.\n"
+            )
+            return
 
 
 def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
@@ -79,7 +115,7 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     _require_postgresql(connection)
     _require_utf8(connection)
     forget_insert_functions()
-    if "jobs_active" in created_names(text) and find_own_schema(connection) is None:
+    if _is_initial(text) and find_own_schema(connection) is None:
         _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(clashes)
@@ -101,18 +137,23 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     )
 
 
+def _is_initial(text: str) -> bool:
+    return "\nCREATE TABLE jobs_active (" in text
+
+
 def _drop_leftovers(connection: BaseDatabaseWrapper) -> None:
     """Drop the functions, sequences and types that remain after a tool has dropped our tables.
 
     The functions' bodies prove that we were installed here. No data is lost: nothing is dropped
     while one of the tables remains, and without CASCADE the server keeps whatever is in use.
     """
+    migrated = "".join(path.read_text(encoding="utf-8") for path in FOLDER.glob("*.up.sql"))
     with transaction.atomic(using=connection.alias), connection.cursor() as cursor:
         cursor.execute(
             "SELECT oid::regprocedure::text, pronamespace::regnamespace::text FROM pg_proc "
             "WHERE pronamespace = to_regnamespace(quote_ident(current_schema())) "
             "AND proname = ANY (%s::name[]) AND strpos(%s, '$$' || prosrc || '$$') > 0",
-            [list(created_names(kinds=["FUNCTION"])), "".join(read_migrations())],
+            [list(read_functions()), migrated + "".join(read_functions().values())],
         )
         if not (functions := cursor.fetchall()):
             return
@@ -120,6 +161,7 @@ def _drop_leftovers(connection: BaseDatabaseWrapper) -> None:
             raise _leftovers_error("; ".join(tables))
         schema = functions[0][1]
         try:
+            cursor.execute(_DROP_CACHED_PLANS)
             cursor.execute(f"DROP FUNCTION {', '.join(name for name, _ in functions)}")
             for kind in ("SEQUENCE", "TYPE"):
                 for name in created_names(kinds=[kind]):
@@ -201,6 +243,8 @@ class RunScript(migrations.RunSQL):
     def __init__(
         self, forwards: str, backwards: str = "", *, state_operations: Sequence[Operation] = ()
     ) -> None:
+        if _is_initial(forwards):
+            backwards = _DROP_CACHED_PLANS + backwards
         super().__init__([forwards], [backwards], state_operations=list(state_operations))
         self._forwards, self._backwards = forwards, backwards
 

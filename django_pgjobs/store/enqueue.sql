@@ -28,7 +28,7 @@ RETURNING id,
 
 -- enqueue/enqueue_plain_job: write one job that is due at once and has no optional column but meta, with a cached plan.
 --
--- `make plans` writes the call and this list. The parameters are as in enqueue_job.
+-- A test compares the call with the function. The parameters are as in enqueue_job.
 -- job_name         text
 -- queue            text
 -- tenant_id        bigint
@@ -51,7 +51,7 @@ FOR UPDATE
 
 -- enqueue/enqueue_job_and_wake: run enqueue_job, assign_positions and wake_workers, with cached plans.
 --
--- `make plans` writes the call and this list. The parameters are those of enqueue_job and wake_workers.
+-- A test compares the call with the function. The parameters are those of enqueue_job and wake_workers.
 -- job_name         text
 -- tenant_id        bigint
 -- queue            text

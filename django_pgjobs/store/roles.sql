@@ -7,7 +7,7 @@ SELECT has_table_privilege('admin_audit_log', 'INSERT') AS may_cancel
 
 -- roles/may_call_insert: check whether the functions for single enqueues exist, and this role may call them.
 --
--- `make plans` writes their names.
+-- A test checks the hashes in their names.
 --
 -- Returns one boolean, or null if they don't exist.
 -- Locks   nothing.

@@ -10,10 +10,9 @@ import re
 import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from typing import Any, Final
 
-from ..migrations._sql import read_migrations
+from ..store.ddl import read_functions
 
 _SERVER_CLOCK: Final = re.compile(r"\b(?:statement|clock)_timestamp\(\)")
 
@@ -59,12 +58,9 @@ def _with_clock_parameter(sql: str) -> str:
     return _SERVER_CLOCK.sub("(%(frozen_now)s::timestamptz)", inlined)
 
 
-@cache
 def _read_next_of_group() -> str:
-    """Return the latest body of the SQL function ``pgjobs_next_of_group`` in the migrations."""
-    pattern = r"FUNCTION pgjobs_next_of_group\(group_gate text\).*?\$\$(.*?)\$\$"
-    body: str = re.findall(pattern, "".join(read_migrations()), re.DOTALL)[-1]
-    return body
+    """Return the body of the SQL function ``pgjobs_next_of_group``."""
+    return read_functions()["pgjobs_next_of_group"].split("$$")[1]
 
 
 class Stopwatch:

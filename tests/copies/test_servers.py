@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.migrations._sql import read_migrations
+from django_pgjobs.store.ddl import read_ddl
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import run_as_server
 
@@ -26,7 +26,7 @@ DROP_KEYS = (
 def server(db, outside_tests, django_db_blocker):
     """Return a server whose database "shop" a worker has used."""
     with django_db_blocker.unblock(), PostgresServer.ephemeral(settings=FAST) as server:
-        execute(create_shop(server), *read_migrations())
+        execute(create_shop(server), read_ddl())
         assert is_accepted(server.url("shop"))
         yield server
 

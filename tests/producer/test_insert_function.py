@@ -13,20 +13,20 @@ from django_pgjobs.migrations._sql import read_sql, run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
+from django_pgjobs.store.ddl import read_cached_plans
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
 from tests.producer.guards.lookups import production_lookups
 from tests.releases.schemas import revert_to_format_12
 from tests.security.roles import create_role
-from tools.plans import read_functions
 
 __all__ = ["production_lookups"]
 
 pytestmark = pytest.mark.django_db
 
 MIGRATION = "0015_enqueue_functions"
-INSERT = read_functions()["pgjobs_insert_job"].name
+(INSERT,) = (name for name in read_cached_plans() if name.startswith("pgjobs_insert_job_"))
 
 
 def query(sql):

@@ -9,7 +9,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from django_pgjobs.migrations._sql import read_migrations
+from django_pgjobs.store.ddl import read_ddl
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 from django_pgjobs.store.maintenance.restores import list_partition_keys
 
@@ -47,8 +47,7 @@ def add_day(site, day):
 @pytest.mark.exhaustive
 def test_a_backup_replaces_a_database_with_other_partitions(site, tmp_path):
     site.settings += "DATABASES['default']['AUTOCOMMIT'] = False"
-    for text in read_migrations():
-        site.connection.execute(text)
+    site.connection.execute(read_ddl())
     add_day(site, 1)
     add_day(site, 2)
     # An earlier restore was not confirmed, so the backup has renamed keys.

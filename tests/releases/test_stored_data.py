@@ -7,6 +7,7 @@ from unittest.mock import ANY
 import pytest
 
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.ddl import CACHED_PLAN_NAME, read_cached_plans
 from tests.releases.catalog import PREVIOUS, RELEASES
 from tests.releases.sites import WITH_DEFAULTS, new_site
 from tests.tiers import sample
@@ -37,6 +38,8 @@ DECLARED_KEYS = {
 }
 
 NEXT_RUNS = "SELECT (name, next_run_at)::text FROM cron_schedules"
+
+CACHED_PLANS = f"SELECT proname::text FROM pg_proc WHERE proname ~ '{CACHED_PLAN_NAME}'"
 
 
 def upgraded(table, row, release):
@@ -96,6 +99,7 @@ def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, si
     ids = site.fill(code_of(release))
     before, files = site.rows(), site.values(HISTORY_FILES)
     next_runs = site.values(NEXT_RUNS)
+    old_plans = set(site.values(CACHED_PLANS))
     statuses = {job["status"] for job in before["jobs_active"] + before["jobs_completed"]}
     assert statuses == set(JobStatus.values)
     if has_mark:
@@ -113,6 +117,9 @@ def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, si
             expected = [declared_again(table, row) for row in expected]
         assert [row for row in expected if row not in kept] == [], table
     assert site.values(HISTORY_FILES) == files
+    assert set(site.values(CACHED_PLANS)) == old_plans | read_cached_plans().keys()
+    for name in old_plans - read_cached_plans().keys():
+        site.connection.execute(f"DROP FUNCTION {name}")
     assert site.schema() == new_schema
     site.finish(ids)
     assert set(next_runs) <= set(site.values(NEXT_RUNS))

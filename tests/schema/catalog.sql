@@ -34,5 +34,3 @@ UNION ALL
 SELECT regexp_replace(pg_get_functiondef(oid), '\n *--[^\n]*', '', 'g')
 FROM pg_proc
 WHERE pronamespace = current_schema()::regnamespace
-    -- test_functions.py checks the hashed ones, whose older versions have no file.
-    AND proname !~ '_[0-9a-f]{8}$|^pgjobs_insert_(plain_)?job$'

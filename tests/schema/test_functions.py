@@ -1,99 +1,146 @@
-"""``make plans`` ships every database function, and leaves those of old processes alone."""
+"""``make schema`` ships the functions with fixed names, and ``migrate`` creates the others."""
 
 from __future__ import annotations
 
-import shutil
+import re
+from queue import Queue
 
-import psycopg
 import pytest
+from django.core.management.sql import emit_post_migrate_signal
+from django.db import connection as default
 
-from django_pgjobs.store.monitoring.schema import read_schema
-from django_pgjobs.store.sql import read_sources
-from tests.fixtures.database import database
-from tools.plans import PACKAGE, find_unreleased, generate, read_functions, write
+from django_pgjobs.migrations._sql import create_cached_plans, run_script
+from django_pgjobs.store.ddl import CACHED_PLAN_NAME, read_cached_plans, read_functions
+from django_pgjobs.store.sql import statement
+from django_pgjobs.store.sql.plans import function_name
+from tests.factories import query_value
+from tests.fixtures.database import wait_until_blocked
+from tests.security.roles import create_role
+from tools import schema
 
-pytestmark = pytest.mark.django_db
+STAGE = function_name("claim/stage_jobs")
+OF_ANOTHER_RELEASE = "pgjobs_plan_stage_jobs_0123abcd"
 
 
-@pytest.fixture
-def empty(conninfo):
-    with database(conninfo, "functions", empty=True) as url, psycopg.connect(url) as empty:
-        yield empty
+def execute(sql):
+    with default.cursor() as cursor:
+        cursor.execute(sql)
 
 
-@pytest.fixture
-def package(tmp_path):
-    for folder in ("migrations", "schema", "store"):
-        shutil.copytree(
-            PACKAGE / folder, tmp_path / folder, ignore=shutil.ignore_patterns("*.pyc")
+def exists(function):
+    return query_value(f"SELECT to_regproc('{function}') IS NOT NULL")
+
+
+def finish_migrate():
+    emit_post_migrate_signal(0, False, "default", plan=[])
+
+
+def test_the_generated_functions_are_up_to_date():
+    files = schema.generate_functions()
+
+    assert [path for path in files if path.read_text() != files[path]] == [], "Run make schema."
+
+
+def test_a_fixed_name_is_replaced_in_place_and_can_be_restored(db, monkeypatch):
+    edited = read_functions()["pgjobs_key"].replace("RETURN key", "RETURN upper(key)")
+    shipped = read_functions()
+    monkeypatch.setattr(schema, "read_definitions", lambda paths: shipped)
+    monkeypatch.setattr(schema, "is_released", lambda path: False)
+    monkeypatch.setattr(schema, "read_functions", lambda: shipped | {"pgjobs_key": edited})
+
+    up, down = schema.generate_functions().values()
+
+    for script, key in ((up, "A=NULL"), (down, "a=null")):
+        run_script(default, script)
+        assert query_value("SELECT pgjobs_key('{}', 'a')") == key
+
+
+@pytest.mark.parametrize(
+    ("prefix", "caller"),
+    [
+        ("pgjobs_insert_job_", "enqueue/enqueue_job_and_wake"),
+        ("pgjobs_insert_plain_job_", "enqueue/enqueue_plain_job"),
+    ],
+)
+def test_the_statements_call_todays_insert_functions(prefix, caller):
+    (name,) = (name for name in read_cached_plans() if name.startswith(prefix))
+    signature = read_cached_plans()[name].partition(", OUT")[0]
+    now, *parameters = re.findall(r"\b_(\w+) ([\w\[\]]+)", signature)
+
+    assert f"{name}(" in statement(caller)
+    assert name in statement("roles/may_call_insert")
+    assert now == ("now", "timestamptz")
+    assert re.findall(r"%\((\w+)\)s::([\w\[\]]+)", statement(caller)) == parameters
+
+
+def test_only_the_cached_plans_have_names_that_unapplying_drops():
+    names = [*read_functions(), *read_cached_plans()]
+
+    assert [name for name in names if re.match(CACHED_PLAN_NAME, name)] == [*read_cached_plans()]
+
+
+def test_migrate_creates_a_missing_plan_and_keeps_those_of_other_releases(db):
+    execute(f"ALTER FUNCTION {STAGE} RENAME TO {OF_ANOTHER_RELEASE}")
+
+    finish_migrate()
+
+    assert exists(STAGE)
+    assert exists(OF_ANOTHER_RELEASE)
+
+
+def test_flush_creates_nothing(db):
+    execute(f"DROP FUNCTION {STAGE}")
+
+    emit_post_migrate_signal(0, False, "default")
+
+    assert not exists(STAGE)
+
+
+@pytest.mark.parametrize("is_missing", [True, False])
+def test_a_role_that_may_not_create_a_plan_gets_a_warning(db, capsys, is_missing):
+    if is_missing:
+        execute(f"DROP FUNCTION {STAGE}")
+    execute("SET LOCAL ROLE pg_read_all_data")
+
+    create_cached_plans(default)
+
+    assert ("permission denied" in capsys.readouterr().err) is is_missing
+    assert exists(STAGE) is not is_missing
+
+
+def test_two_migrates_may_create_a_plan_at_once(connection, connect, background, capsys):
+    def create():
+        try:
+            default.ensure_connection()
+            started.put(default.connection)
+            create_cached_plans(default)
+        finally:
+            default.close()
+
+    started = Queue()
+    connection.execute(f"DROP FUNCTION {STAGE}")
+    with connection.transaction():
+        connection.execute(read_cached_plans()[STAGE])
+        second = background(create)
+        wait_until_blocked(connect(), started.get())
+
+    second.result()
+
+    assert not capsys.readouterr().err
+
+
+def test_the_role_script_grants_the_plans_that_exist(db):
+    execute(f"ALTER FUNCTION {STAGE} RENAME TO {OF_ANOTHER_RELEASE}")
+    execute("CREATE FUNCTION pgjobs_plan_of_the_project() RETURNS integer RETURN 1")
+    execute("REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC")
+
+    with default.cursor() as cursor:
+        role = create_role(cursor, "worker")
+
+    def may_call(name):
+        return query_value(
+            f"SELECT has_function_privilege('{role}', '{name}'::regproc, 'EXECUTE')"
         )
-    return tmp_path
 
-
-def edit(path, old, new):
-    assert old in path.read_text()
-    path.write_text(path.read_text().replace(old, new, 1))
-
-
-def run(connection, *paths):
-    """Run scripts, and return the objects that exist afterward."""
-    for path in paths:
-        connection.execute(path.read_bytes())
-    return set(read_schema(connection, "public"))
-
-
-def test_the_generated_files_are_up_to_date(empty):
-    files = generate(empty)
-
-    stale = [path for path, text in files.items() if not path.exists() or path.read_text() != text]
-
-    assert [*stale, *find_unreleased() - files.keys()] == [], "Run make plans."
-
-
-def test_a_new_parameter_reaches_a_new_insert_function_and_its_callers(empty, package):
-    edit(package / "store/enqueue.sql", "0.5", "%(share)s::float8")
-
-    write(empty, package)
-
-    name = read_functions(package)["pgjobs_insert_job"].name
-    assert name != read_functions()["pgjobs_insert_job"].name
-    sources = read_sources(package / "store")
-    call = sources["enqueue/enqueue_job_and_wake"].text
-    assert all(part in call for part in (name, "-- share ", "%(share)s::float8"))
-    assert name in sources["roles/may_call_insert"].text
-    objects = run(empty, *sorted(package.glob("migrations/sql/*.up.sql")))
-    assert {name, "pgjobs_insert_job"} <= {one.name for one in objects}
-
-
-def test_a_fixed_name_is_replaced_in_place_and_can_be_restored(empty, package):
-    edit(package / "schema/functions/pgjobs_key.sql", "RETURN key", "RETURN upper(key)")
-
-    write(empty, package)
-
-    *earlier, last = sorted(package.glob("migrations/sql/*.up.sql"))
-    before = run(empty, *earlier)
-    run(empty, last)
-    assert empty.execute("SELECT pgjobs_key('{}', 'a')").fetchone() == ("A=NULL",)
-    assert run(empty, last.with_name(last.name.replace(".up.", ".down."))) == before
-
-
-def test_the_unreleased_migration_moves_behind_a_handwritten_one(empty, package):
-    edit(package / "schema/functions/pgjobs_key.sql", "RETURN key", "RETURN upper(key)")
-    (package / "migrations/9000_plans.py").touch()
-    (package / "migrations/9000_regions.py").touch()
-
-    write(empty, package)
-
-    assert {path.name[:4] for path in find_unreleased(package)} == {"9001"}
-    assert '"9000_regions"' in (package / "migrations/9001_plans.py").read_text()
-    assert (package / "migrations/0019_plans.py").exists()
-
-
-def test_a_fixed_name_cannot_get_other_parameters(empty, package):
-    edit(package / "schema/functions/room_under_cap.sql", "bigint)", "bigint, queue text)")
-    before = find_unreleased(package)
-
-    with pytest.raises(SystemExit, match="room_under_cap"):
-        write(empty, package)
-
-    assert find_unreleased(package) == before
+    assert all(map(may_call, {OF_ANOTHER_RELEASE, *read_cached_plans()} - {STAGE}))
+    assert not may_call("pgjobs_plan_of_the_project")

@@ -1,16 +1,6 @@
--- 0030_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0030_plans: the functions that have changed.
 --
 -- Locks: no table.
-
-DROP FUNCTION pgjobs_plan_complete_jobs_fbbeab15;
-
-DROP FUNCTION pgjobs_plan_list_fronts_9ba3bcec;
-
-DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_f8132177;
-
-DROP FUNCTION pgjobs_plan_claim_jobs_by_name_b353302b;
-
-DROP FUNCTION pgjobs_plan_claim_jobs_da981369;
 
 CREATE OR REPLACE FUNCTION pgjobs_enqueue(
     job_name         text,
@@ -102,7 +92,3 @@ BEGIN
     END LOOP;
 END
 $$;
-
-DROP FUNCTION pgjobs_insert_plain_job_97109e23;
-
-DROP FUNCTION pgjobs_insert_job_a0d10323;

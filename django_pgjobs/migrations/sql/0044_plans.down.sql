@@ -1,14 +1,6 @@
--- 0044_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0044_plans: the functions that have changed.
 --
 -- Locks: no table.
-
-DROP FUNCTION pgjobs_plan_unblock_limits_a22ae16f;
-
-DROP FUNCTION pgjobs_plan_take_permits_2a112143;
-
-DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
-
-DROP FUNCTION pgjobs_plan_claim_jobs_f36bc3e3;
 
 CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
 RETURNS TABLE (

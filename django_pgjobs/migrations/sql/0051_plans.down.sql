@@ -1,10 +1,6 @@
--- 0051_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0051_plans: the functions that have changed.
 --
 -- Locks: no table.
-
-DROP FUNCTION pgjobs_plan_unblock_limits_0e871362;
-
-DROP FUNCTION pgjobs_plan_take_permits_d8e12ad6;
 
 CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
 RETURNS TABLE (

@@ -1,4 +1,4 @@
--- 0052_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0052_plans: the functions that have changed.
 --
 -- Locks: no table.
 

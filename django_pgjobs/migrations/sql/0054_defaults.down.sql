@@ -2,7 +2,6 @@
 
 DROP TABLE pgjobs_form_posts;
 DROP TRIGGER tenant_config_edited ON tenant_config;
-DROP FUNCTION pgjobs_tenant_edited();
 ALTER TABLE tenant_config DROP COLUMN paused_until, DROP COLUMN cap_after_pause;
 DROP TABLE pgjobs_maintenance;
 DROP TABLE pgjobs_origin;

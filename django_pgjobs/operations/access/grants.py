@@ -11,8 +11,8 @@ import re
 from importlib.resources import files
 from typing import Final
 
-from ...migrations._sql import callable_functions
 from ...schema.gate_names import DEBOUNCE, GROUP, KEY
+from ...store.ddl import callable_functions, read_cached_plans
 from ...store.execute import Executor
 from ...store.roles import (
     Privilege,
@@ -54,7 +54,7 @@ def explain_stale_grants(
     connection: Executor, *, is_worker: bool = False
 ) -> list[tuple[str, str]]:
     """Return a problem and its remedy for each role that lacks privileges."""
-    functions = callable_functions()
+    functions = _required_functions()
     problem = _("Role %(role)s (--%(process)s) lacks privileges on %(names)s.")
     remedy = _(
         'Features that use them fail with "permission denied". Run manage.py pgjobs_roles again '
@@ -72,7 +72,7 @@ def explain_stale_grants(
 def list_missing_worker_grants(connection: Executor) -> list[str]:
     """Return the objects on which the session's role lacks a privilege that workers need."""
     return list_missing_privileges(
-        connection, None, _required_privileges("worker"), callable_functions()
+        connection, None, _required_privileges("worker"), _required_functions()
     )
 
 
@@ -85,6 +85,10 @@ def explain_missing_policies(connection: Executor) -> list[tuple[str, str]]:
         "--row-security with all your roles, and apply the script that it prints."
     )
     return [(problem, remedy)] if names else []
+
+
+def _required_functions() -> list[str]:
+    return [*callable_functions(), *read_cached_plans()]
 
 
 def _required_privileges(process: str) -> list[Privilege]:

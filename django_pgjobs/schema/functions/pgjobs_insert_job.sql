@@ -1,7 +1,7 @@
 -- Inserts one job, appends it to its group and wakes workers, with cached plans.
 --
 -- The server keeps a function's plans for the session, also behind a pooler. The settings last for the call. They keep
--- a plan that was made for an empty table from scanning a full one. tools/plans.py fills in the braces.
+-- a plan that was made for an empty table from scanning a full one. store/ddl.py fills in the braces.
 CREATE FUNCTION pgjobs_insert_job_{hash}({parameters}, OUT _id bigint, OUT _notified bigint)
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN

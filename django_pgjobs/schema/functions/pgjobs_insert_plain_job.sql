@@ -1,6 +1,6 @@
 -- Inserts one job without options, with a cached plan.
 --
--- It omits priority_worth, which has no effect at priority 0. tools/plans.py fills in the braces.
+-- It omits priority_worth, which has no effect at priority 0. store/ddl.py fills in the braces.
 CREATE FUNCTION pgjobs_insert_plain_job_{hash}({parameters}, OUT _id bigint)
 LANGUAGE plpgsql AS $$
 BEGIN

@@ -1,4 +1,4 @@
-"""Schema drift: compare the actual tables with what the migrations create."""
+"""Schema drift: compare the actual tables with those in ``schema/``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 from psycopg import sql
 
-from ...migrations._sql import read_migrations
+from ..ddl import read_ddl
 from ..execute import fetch_rows
 from ..maintenance.partitions import find_schema
 
@@ -34,7 +34,7 @@ class Drift:
 def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
     """Return the objects that differ from the migrations. Extra objects are ignored.
 
-    The migrations are run in a scratch schema, in a transaction that is rolled back.
+    The expected objects are created in a scratch schema, in a transaction that is rolled back.
 
     Raises:
         psycopg.errors.InsufficientPrivilege: the role may not create a schema.
@@ -48,9 +48,8 @@ def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
         scratch_schema = f"pgjobs_{secrets.token_hex(8)}"
         connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(scratch_schema)))
         _set_search_path(connection, scratch_schema)
-        for text in read_migrations():
-            # A script cannot be prepared, and CONCURRENTLY is not allowed in a transaction.
-            connection.execute(text.replace(" CONCURRENTLY", "").encode(), prepare=False)
+        # A script cannot be prepared.
+        connection.execute(read_ddl().encode(), prepare=False)
         return [
             Drift(expected, definitions.get((expected.kind, expected.name)))
             for expected in read_schema(connection, scratch_schema)

@@ -75,7 +75,8 @@ objects AS (
     UNION ALL
     SELECT 'function',
         pg_proc.proname,
-        pg_proc.prosrc
+        -- A function's comments can change without a migration.
+        regexp_replace(pg_proc.prosrc, '\n *-{2}[^\n]*', '', 'g')
     FROM pg_proc
     WHERE pg_proc.pronamespace = quote_ident(%(schema)s::text)::regnamespace
 )

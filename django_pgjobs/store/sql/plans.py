@@ -3,7 +3,7 @@
 Nothing can be prepared behind a pooler or on a handler's connection, and planning takes up to ten
 times as long as running. But a server session keeps the plans of a function's statements.
 
-``make plans`` generates the functions from the SQL files. Each name has a hash of the statement,
+``migrate`` creates the functions from the SQL files. Each name has a hash of the statement,
 so a release can never call another release's version of it.
 """
 
@@ -19,19 +19,40 @@ from .envelopes import if_changed
 
 PREFIX: Final = "pgjobs_plan_"
 
-#: The statements that run for every job, or every second.
-PLANNED: Final = (
-    "claim/claim_jobs",
-    "claim/claim_jobs_by_name",
-    "claim/claim_jobs_of_tenant",
-    "claim/list_next_jobs",
-    "claim/poll_queues",
-    "claim/stage_jobs",
-    "finish/complete_jobs",
-    "gates/take_permits",
-    "gates/unblock_limits",
-    "maintain/find_maintenance_work",
+_CLAIMED: Final = (
+    "id bigint, job_name text, tenant_id bigint, queue_name text, priority smallint, "
+    "claim_order bigint, fence_token bigint, attempt integer, max_attempts integer, "
+    "claims integer, payload text, payload_version smallint, meta text, losses smallint, "
+    "group_key text, refused_by text, waited_ms bigint, created_us bigint, expires_in float8, "
+    "has_key boolean"
 )
+
+#: The statements that run for every job, or every second, and the columns that each returns.
+PLANNED: Final = {
+    "claim/claim_jobs": (
+        f"{_CLAIMED}, last_tenant bigint, carry bigint, reach float8, mean_weight float8, "
+        "sole_tenant bigint, is_truncated boolean, capped bigint[]"
+    ),
+    "claim/claim_jobs_by_name": _CLAIMED,
+    "claim/claim_jobs_of_tenant": (
+        f"{_CLAIMED}, served bigint, is_alone boolean, is_capped boolean, is_drained boolean, "
+        "next_due interval"
+    ),
+    "claim/list_next_jobs": (
+        "queue text, tenant_id bigint, job_name text, claim_order bigint, priority smallint, "
+        "weight float8, room bigint"
+    ),
+    "claim/poll_queues": "queues text[], unpaused text[], next_due interval",
+    "claim/stage_jobs": "staged integer, next_due interval",
+    "finish/complete_jobs": "id bigint, status job_status, batch_id bigint",
+    "gates/take_permits": (
+        "id bigint, gate text, cost integer, has_row boolean, paid_at timestamptz"
+    ),
+    "gates/unblock_limits": (
+        "gate text, queues text[], job_id bigint, opens_in interval, paused_tenant bigint"
+    ),
+    "maintain/find_maintenance_work": "service text, has_work boolean, mark text",
+}
 
 #: Planner settings for the functions that also run in a handler's transaction, which lacks those
 #: of our own sessions. They apply only until the function returns.

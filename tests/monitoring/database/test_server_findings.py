@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing, contextmanager
 import psycopg
 import pytest
 
-from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.monitoring.database import server_checks
+from django_pgjobs.store.ddl import read_ddl
 from django_pgjobs.store.maintenance.database_state import ServerState, inspect_server
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.producer.database_errors import fill
@@ -37,8 +37,7 @@ def server(monkeypatch):
     monkeypatch.setattr(server_checks, "MAX_HORIZON_AGE", 10)
     with PostgresServer.ephemeral(settings=SETTINGS) as server:
         with session(server) as connection:
-            for text in read_migrations():
-                connection.execute(text)
+            connection.execute(read_ddl())
         yield server
 
 

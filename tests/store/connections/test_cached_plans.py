@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from psycopg import errors
 
-from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.connections import stateless
@@ -14,7 +13,6 @@ from django_pgjobs.store.sql import statement
 from django_pgjobs.store.sql.plans import PLANNED, function_name, parameter_types
 from tests import factories
 from tests.store.calls import claim_jobs, complete
-from tools.plans import define_function
 
 
 @pytest.fixture
@@ -35,14 +33,6 @@ def watch_plans(pooled):
     pooled.add_notice_handler(note)
     pooled.settings |= {"client_min_messages": "log", "debug_print_plan": "on"}
     return plans
-
-
-def test_the_migrations_have_each_statement_as_it_is_now(connection):
-    migrated = "".join(read_migrations())
-
-    stale = [name for name in PLANNED if define_function(connection, name) not in migrated]
-
-    assert stale == [], "Run make plans."
 
 
 @pytest.mark.parametrize("name", PLANNED)

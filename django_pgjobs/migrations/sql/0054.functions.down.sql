@@ -1,10 +1,6 @@
--- 0055_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0054.functions: the functions that have changed. Written by `make schema`.
 --
 -- Locks: no table.
-
-DROP FUNCTION pgjobs_plan_find_maintenance_work_41553787;
-
-DROP FUNCTION pgjobs_plan_complete_jobs_03202c1d;
 
 CREATE OR REPLACE FUNCTION pgjobs_after_end(job jobs_completed) RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
@@ -303,5 +299,7 @@ LANGUAGE sql STABLE AS $$
     ORDER BY job_places.place
     LIMIT 1
 $$;
+
+DROP FUNCTION pgjobs_tenant_edited;
 
 DROP FUNCTION pgjobs_owes_arguments;
