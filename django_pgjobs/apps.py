@@ -146,10 +146,8 @@ def _before_migrate(
             wrappers.insert(0, advise_on_error)
     if not _gets_our_tables(using, plan, verbosity):
         return
-    to_unapply = {
-        (migration.app_label, migration.name) for migration, backwards in plan if backwards
-    }
-    if ("django_pgjobs", "0001_initial") in to_unapply:
+    to_unapply = [migration for migration, backwards in plan if backwards]
+    if any(one.app_label == "django_pgjobs" and one.initial for one in to_unapply):
         _warn_of_unfinished_jobs(using)
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):

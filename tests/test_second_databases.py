@@ -11,6 +11,7 @@ from django.db import connections
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.routers import aliases_without_tables
+from django_pgjobs.store.roles import may_call_insert
 
 pytestmark = pytest.mark.slow
 
@@ -87,7 +88,7 @@ def test_another_vendor(add_alias, tmp_path, settings, modules):
 def test_another_encoding(create_database, add_alias, capsys):
     add_alias("archive", NAME=create_database(LATIN1))
 
-    call_command("migrate", "django_pgjobs", "0001", database="archive")
+    call_command("migrate", "django_pgjobs", database="archive")
 
     assert "'archive' holds no jobs" in capsys.readouterr().out
     assert_works_without_our_tables()
@@ -96,7 +97,8 @@ def test_another_encoding(create_database, add_alias, capsys):
 def test_a_table_with_one_of_our_names_even_after_it_is_gone(create_database, add_alias):
     add_alias("archive", NAME=create_database())
     execute("CREATE TABLE limits ()")
-    migrate("django_pgjobs", "0003")
+    migrate("django_pgjobs")
+    migrate("django_pgjobs", "0053")
 
     execute("DROP TABLE limits")
 
@@ -106,10 +108,10 @@ def test_a_table_with_one_of_our_names_even_after_it_is_gone(create_database, ad
 def test_a_database_that_may_get_jobs_later_gets_the_tables(create_database, add_alias):
     add_alias("archive", NAME=create_database())
 
-    migrate("django_pgjobs", "0001")
-    migrate("django_pgjobs", "0003")
+    migrate("django_pgjobs")
 
     assert {"jobs_active", "enqueue_counts"} <= set(tables())
+    assert may_call_insert(connections["archive"])
 
 
 @pytest.mark.parametrize("job_alias", ["archive", "pooled"])

@@ -27,12 +27,12 @@ def must_leave_out(alias: str, plan: Sequence[tuple[Any, bool]]) -> bool:
 
 def _was_left_out(plan: Sequence[tuple[Any, bool]]) -> bool:
     """Return whether the plan would alter the missing tables, without creating them first."""
-    steps = {
-        (migration.name, backwards)
+    creates = [
+        migration.initial and not backwards
         for migration, backwards in plan
         if migration.app_label == "django_pgjobs"
-    }
-    return bool(steps) and ("0001_initial", False) not in steps
+    ]
+    return bool(creates) and not any(creates)
 
 
 def _has_obstacle(alias: str) -> bool:

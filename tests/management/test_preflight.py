@@ -40,7 +40,7 @@ def unreachable(tables, settings):
     ids=" ".join,
 )
 def test_a_missing_migration_is_named(unmigrated, command):
-    with pytest.raises(CommandError, match=r"0001_initial.*manage\.py migrate"):
+    with pytest.raises(CommandError, match=r"0001_squashed.*manage\.py migrate"):
         call_command(*command)
 
 

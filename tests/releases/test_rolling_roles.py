@@ -69,3 +69,17 @@ def test_the_previous_worker_runs_jobs_with_either_script(
 
     assert site.values("SELECT status::text FROM jobs_completed") == ["completed"]
     assert site.values("SELECT label FROM payroll_runs") == ["one"]
+
+
+def test_the_previous_worker_runs_jobs_without_its_cached_plans(site, previous):
+    """As on a shard that today's code has created."""
+    site.settings = WITH_DEFAULTS + "DATABASES['default']['CONN_MAX_AGE'] = 60\n"
+    site.manage("migrate")
+    site.connection.execute("CREATE TABLE payroll_runs (label text)")
+    site.manage("migrate", code=previous)
+    site.run("from payroll.jobs import pay; pay.enqueue(label='one')", code=previous)
+
+    site.manage("pgjobs_worker", "--until-empty", code=previous)
+
+    assert site.values("SELECT status::text FROM jobs_completed") == ["completed"]
+    assert site.values("SELECT label FROM payroll_runs") == ["one"]

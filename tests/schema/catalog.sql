@@ -1,8 +1,8 @@
 -- Every property of the objects in the current schema, one per row, except the order of columns.
 WITH relations AS (
-    SELECT * FROM pg_class WHERE relnamespace = current_schema()::regnamespace
+    SELECT * FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relname !~ '^django_'
 )
-SELECT concat_ws(' ', relname, relkind, relpersistence, relreplident, relrowsecurity,
+SELECT concat_ws(' ', relname, relkind, relpersistence, relreplident, relrowsecurity, relacl,
     ARRAY(SELECT unnest(reloptions) ORDER BY 1), pg_get_partkeydef(oid), pg_get_expr(relpartbound, oid), pg_get_indexdef(oid))
 FROM relations
 UNION ALL
@@ -22,7 +22,7 @@ SELECT pg_get_triggerdef(pg_trigger.oid)
 FROM relations
 JOIN pg_trigger ON tgrelid = relations.oid AND NOT tgisinternal
 UNION ALL
-SELECT concat_ws(' ', relname, to_jsonb(pg_sequence) - 'seqrelid')
+SELECT concat_ws(' ', relname, to_jsonb(pg_sequence) - 'seqrelid', pg_sequence_last_value(seqrelid))
 FROM relations
 JOIN pg_sequence ON seqrelid = relations.oid
 UNION ALL
@@ -31,6 +31,6 @@ FROM pg_enum
 GROUP BY enumtypid
 UNION ALL
 -- A function's comments can change without a migration.
-SELECT regexp_replace(pg_get_functiondef(oid), '\n *--[^\n]*', '', 'g')
+SELECT concat(regexp_replace(pg_get_functiondef(oid), '\n *--[^\n]*', '', 'g'), proacl)
 FROM pg_proc
 WHERE pronamespace = current_schema()::regnamespace

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import psycopg
 import pytest
 from django.core.management import call_command
 from django.db import connections
+from django.db.migrations.executor import MigrationExecutor
 from psycopg import conninfo as conninfos
 
 from tests.fixtures.database import database
@@ -52,3 +55,20 @@ def address_of(alias):
 
 def migrate(alias, *target):
     call_command("migrate", "django_pgjobs", *target, database=alias, verbosity=0)
+
+
+def migrate_unsquashed(alias, name):
+    """Bring an empty database to a migration, as the release that ended with it did."""
+    executor = MigrationExecutor(connections[alias])
+    executor.loader.replace_migrations = False
+    executor.loader.build_graph()
+    executor.migrate([("django_pgjobs", name)])
+
+
+def read_catalog(address, scripts=()):
+    """Return a line for each property of the objects in a database, after some scripts."""
+    with psycopg.connect(address) as connection:
+        for script in scripts:
+            connection.execute(script)
+        query = Path(__file__).with_name("catalog.sql").read_text()
+        return {line for (line,) in connection.execute(query)}

@@ -11,7 +11,7 @@ from django.db.migrations import Migration
 from django_pgjobs.models import Quota
 from django_pgjobs.monitoring.database.activated_quotas import explain_activated_quotas
 from tests import factories
-from tests.schema.migrating import alias, migrate
+from tests.schema.migrating import alias, migrate, migrate_unsquashed
 from tests.store.rows import insert
 
 __all__ = ["alias"]
@@ -22,7 +22,7 @@ UPGRADE = [(Migration("0054_defaults", "django_pgjobs"), False)]
 @pytest.mark.slow
 def test_migrate_lists_them_once(alias, settings, capsys):
     settings.PGJOBS = {"DATABASE": alias}
-    migrate(alias, "0053")
+    migrate_unsquashed(alias, "0053_plans")
     Quota.objects.create(queue_name="mail", max_backlog=100, max_enqueue_per_minute=0)
     Quota.objects.create(queue_name="unlimited")
     with connections[alias].cursor() as cursor:

@@ -50,7 +50,7 @@ def test_migrate_replaces_only_its_own_leftovers(alias):
     ],
 )
 def test_migrate_changes_nothing_while_data_remains(alias, table, sql):
-    migrate(alias, "0001")
+    migrate(alias)
     query(alias, sql)
     drop_tables(alias, keep=table)
     before = relations(address_of(alias)), query(alias, f"TABLE {table}")

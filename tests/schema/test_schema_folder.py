@@ -1,31 +1,43 @@
-"""``django_pgjobs/schema/`` describes what the migrations create."""
+"""``django_pgjobs/schema/`` describes what the migrations create, squashed or one by one."""
 
 from __future__ import annotations
 
-from pathlib import Path
-
-import psycopg
 import pytest
+from django.apps import apps
+from django.db.migrations.autodetector import MigrationAutodetector
+from django.db.migrations.loader import MigrationLoader
+from django.db.migrations.state import ProjectState
 
 from django_pgjobs.migrations._sql import FOLDER
 from django_pgjobs.store.ddl import list_scripts
 from tests.fixtures.database import database
+from tests.schema.migrating import read_catalog
+from tools.schema import SQUASHED
 
-pytestmark = [pytest.mark.quick, pytest.mark.django_db]
-
-
-def read_catalog(url, scripts=()):
-    with psycopg.connect(url) as connection:
-        for script in scripts:
-            connection.execute(script)
-        query = Path(__file__).with_name("catalog.sql").read_text()
-        return {line for (line,) in connection.execute(query)}
+ONE_BY_ONE = sorted(FOLDER.glob("*.up.sql"))
+AT_ONCE = [
+    FOLDER / f"squashed/{SQUASHED}.up.sql",
+    *(path for path in ONE_BY_ONE if path.name[:4] > SQUASHED[-4:]),
+]
 
 
+@pytest.mark.quick
+@pytest.mark.django_db
 def test_the_folder_has_the_catalog_of_a_migrated_database(conninfo):
     with database(conninfo, "described", empty=True) as url:
         described = read_catalog(url, list_scripts())
-    with database(conninfo, "migrated", empty=True) as url:
-        migrated = read_catalog(url, map(Path.read_bytes, sorted(FOLDER.glob("*.up.sql"))))
 
-    assert described == migrated, "Update schema/tables/, add a migration, or run make schema."
+    for paths, remedy in ((ONE_BY_ONE, "Write a migration."), (AT_ONCE, "Run make schema.")):
+        with database(conninfo, "migrated", empty=True) as url:
+            assert read_catalog(url, [path.read_bytes() for path in paths]) == described, remedy
+
+
+@pytest.mark.slow
+def test_the_replaced_migrations_agree_with_the_models():
+    """``makemigrations`` looks only at the squashed one."""
+    loader = MigrationLoader(None, replace_migrations=False)
+    migrated = loader.project_state(max(loader.graph.leaf_nodes("django_pgjobs")))
+
+    changes = MigrationAutodetector(migrated, ProjectState.from_apps(apps)).changes(loader.graph)
+
+    assert "django_pgjobs" not in changes

@@ -8,10 +8,10 @@ from contextlib import ExitStack, contextmanager
 import psycopg
 import pytest
 from django.db import connections
+from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.migrations._sql import make_tables
-from django_pgjobs.monitoring.database.schema import list_unapplied_migrations
 from django_pgjobs.store.shards.ids import number_shard
 from tests.fixtures.database import database, empty_tables
 from tools.machine import free_port
@@ -64,8 +64,9 @@ def make_shard(address: str, alias: str, number: int) -> None:
     """Turn a database into a shard as ``migrate`` does, but faster."""
     with alias_for(alias, address):
         make_tables(connections[alias])
-        for name in list_unapplied_migrations(connections[alias]):
-            MigrationRecorder(connections[alias]).record_applied("django_pgjobs", name)
+        for app, name in MigrationLoader(None).disk_migrations:
+            if app == "django_pgjobs":
+                MigrationRecorder(connections[alias]).record_applied(app, name)
         number_shard(connections[alias], number)
         if not number:
             # As after an upgrade from format 1, which leaves the columns in another order.
