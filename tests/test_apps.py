@@ -138,8 +138,7 @@ def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
         from shop.jobs import send
         send.prepare(1)
         parts = ("worker", "maintenance", "operations", "management", "admin")
-        print(*[name for name in sys.modules if name.startswith(tuple(
-            f"django_pgjobs.{part}" for part in parts))])
+        print(*[part for part in parts if f"django_pgjobs.{part}" in sys.modules])
     """
 
     assert run(program, jobs=JOBS) == []
