@@ -28,7 +28,7 @@ from ..utils.parsing.tenants import may_be_hash
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy
 from .durations import local_time
-from .jobs.holds import Hold, add_line_position, explain_job_pause, find_hold, rounded_duration
+from .jobs.holds import Hold, add_line_position, find_hold, rounded_duration
 from .jobs.lock_waits import explain_lock_wait
 from .jobs.obstacles import (
     Snapshot,
@@ -38,10 +38,8 @@ from .jobs.obstacles import (
     explain_free_slots,
     explain_jobs_ahead,
     explain_lack_of_workers,
-    explain_queue_pause,
     explain_refused_job,
     explain_row_lock,
-    explain_tenant_cap,
     has_free_worker,
     take_snapshot,
 )
@@ -49,6 +47,7 @@ from .jobs.redrives import advise_redrive, find_failed_parent
 from .jobs.repairs import describe_unreached
 from .jobs.restarts import describe_predecessor, warn_of_restart
 from .jobs.steps import explain_wait, find_failed_step, find_wait
+from .reasons import Obstacle
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, format_job_count
 from .tenant_keys import tenant_labels_for_jobs
@@ -239,31 +238,32 @@ def _check_conditions(
     if (job.held_by or "").startswith(BREAKER):
         breaker_reasons = hold_reasons
         hold_reasons = []
-    pause = explain_job_pause(snapshot.connection, job)
-    if pause and (job.held_by or "").startswith(PAUSE):
+    pause_reasons = snapshot.explain(Obstacle.PAUSED_JOB)
+    if pause_reasons and (job.held_by or "").startswith(PAUSE):
         hold_reasons = []
     since = _("Since %(time)s.") % {"time": _format_time(job.scheduled_at)}
     conditions = [
         _condition(_("Job is due"), time_reasons, since),
         _condition(_("Not blocked by a limit, group or dependency"), hold_reasons),
-        _condition(_("Queue is active"), explain_queue_pause(snapshot, job), f"{job.queue_name}."),
+        _condition(
+            _("Queue is active"), snapshot.explain(Obstacle.PAUSED_QUEUE), f"{job.queue_name}."
+        ),
         _condition(
             _("Queue has a worker"),
             [*explain_lack_of_workers(snapshot, job), *explain_refused_job(snapshot, job)],
             describe_workers(snapshot, job),
         ),
     ]
-    if pause:
-        # A user who is limited to some tenants doesn't see the details, which all tenants share.
-        reasons = [pause.as_text(is_short=snapshot.is_limited)]
-        conditions.insert(1, _condition(_("Job is not paused"), reasons))
+    if pause_reasons:
+        conditions.insert(1, _condition(_("Job is not paused"), pause_reasons))
     if locked := list(explain_row_lock(snapshot, job)):
         conditions.insert(0, _condition(_("Row is unlocked"), locked))
+    cap_reasons = snapshot.explain(
+        Obstacle.TENANT_MOVE, Obstacle.PAUSED_TENANT, Obstacle.CAPPED_TENANT
+    )
     conditions += [
         _condition(_("Breaker is closed"), breaker_reasons),
-        _condition(
-            _("Tenant is below its cap"), explain_tenant_cap(snapshot, job) if is_pending else None
-        ),
+        _condition(_("Tenant is below its cap"), cap_reasons if is_pending else None),
     ]
     meets_all_others = is_pending and all(condition.is_met for condition in conditions)
     return [*conditions, _check_turn(snapshot, job, applies=meets_all_others)], next_id

@@ -14,12 +14,12 @@ from django.utils import timezone
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
 from ...models.steps import JobStep
+from ...models.workers import is_unresponsive
 from ...monitoring.jobs.obstacles import attempts_of
 from ...monitoring.jobs.steps import find_step_retries, find_waits
+from ...monitoring.reasons import read_reasons
 from ...states import FAILURES, JobStatus
-from ...store.monitoring.jobs import UsualTime, list_caps, read_usual_times
-from ...utils.translation import gettext as _
-from ..overview.hosts import workers_with_liveness
+from ...store.monitoring.jobs import UsualTime, read_usual_times
 
 #: The states that a job's last attempt explains.
 AFTER_FAILURE: Final = frozenset(
@@ -83,9 +83,8 @@ def read_row_details(
     failed = [job for job in jobs if with_last_failures or job.status in AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
-    workers = list(workers_with_liveness().only("queues", "is_draining"))
-    responsive = [worker for worker in workers if not worker.is_unresponsive]
-    queues = list(QueueConfig.objects.only("paused"))
+    unresponsive = JobWorker.objects.filter(is_unresponsive()).values_list("pk", flat=True)
+    queues = jobs if is_limited else QueueConfig.objects.only("pk")
     attempts = last_attempts(failed, shows_payloads=shows_payloads)
     if with_last_failures:
         attempts = attempts.filter(Q(outcome__in=FAILURES) | _IS_STEP_FAILURE)
@@ -95,11 +94,11 @@ def read_row_details(
         is_limited=is_limited,
         attempts={attempt.job_id: attempt for attempt in attempts},
         usual={} if is_limited else find_usual_times(running),
-        obstacles=_find_obstacles(pending, responsive, queues),
+        obstacles={pk: found[0].label for pk, found in read_reasons(pending).items() if found},
         waits=find_waits(jobs),
         step_retries=find_step_retries(jobs),
-        unresponsive=frozenset(worker.pk for worker in workers if worker.is_unresponsive),
-        queues=[row.queue_name for row in (jobs if is_limited else queues)],
+        unresponsive=frozenset(unresponsive),
+        queues=[row.queue_name for row in queues],
     )
 
 
@@ -116,30 +115,6 @@ def last_attempts(
         .annotate(end_of_traceback=Right("traceback", _TRACEBACK_TAIL_LENGTH))
     )
     return attempts
-
-
-def _find_obstacles(
-    pending: Sequence[ActiveJob | CompletedJob],
-    workers: Sequence[JobWorker],
-    queues: Sequence[QueueConfig],
-) -> dict[int, str]:
-    """Return why each pending job can't be claimed, by id. ``workers`` are the responsive ones."""
-    caps = list_caps(get_connection(), {job.tenant_id for job in pending})
-    served = {queue for worker in workers for queue in worker.queues}
-    claimed = {queue for worker in workers if not worker.is_draining for queue in worker.queues}
-    paused = {queue.pk for queue in queues if queue.paused}
-    capped_tenants = {tenant.tenant_id for tenant in caps if tenant.running >= tenant.cap}
-    obstacles = {}
-    for job in pending:
-        if job.queue_name in paused:
-            obstacles[job.pk] = _("its queue is paused")
-        elif job.queue_name not in served:
-            obstacles[job.pk] = _("no worker serves its queue")
-        elif job.queue_name not in claimed:
-            obstacles[job.pk] = _("its workers are draining")
-        elif job.tenant_id in capped_tenants:
-            obstacles[job.pk] = _("its tenant has reached its concurrency cap")
-    return obstacles
 
 
 def is_unusual(time: timedelta, usual: UsualTime | None) -> bool:

@@ -19,6 +19,7 @@ from django.http import HttpRequest
 from django.utils import timezone
 
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
+from ...monitoring.reasons import Obstacle, Reason
 from ...monitoring.status.causes import MORE
 from ...monitoring.status.health import DEAD_WITHIN
 from ...monitoring.status.problems import Problem, Subject
@@ -135,6 +136,12 @@ _REMEDY_PAGES: Final[Mapping[Action, _RemedyPage]] = {
         gettext_lazy("Resume…"), (PAUSE_QUEUE,), "activejob", "resume-job"
     ),
     Action.RESUME_LIMIT: _RemedyPage(gettext_lazy("Resume…"), (CHANGE_LIMIT,), "limit", "resume"),
+    Action.RESUME_QUEUE: _RemedyPage(
+        gettext_lazy("Resume %(queue)s…"), (PAUSE_QUEUE,), "queueconfig", "resume"
+    ),
+    Action.RESUME_TENANT: _RemedyPage(
+        gettext_lazy("Resume…"), (CHANGE_TENANT,), "tenantconfig", "resume"
+    ),
     Action.RETRY_JOBS: _RemedyPage(
         gettext_lazy("Retry now…"), (RESCHEDULE_JOB,), "activejob", "reschedule"
     ),
@@ -215,7 +222,7 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
     # A remedy that has no button, or one that the user may not press, leaves None in this list.
-    buttons = [_remedy_button(remedy, request) for remedy in problem.remedies]
+    buttons = [remedy_button(remedy, request) for remedy in problem.remedies]
     main = _redrive_button(problem, request)
     if main is None:
         main = _subject_button(problem.subject, problem.name, request)
@@ -270,7 +277,8 @@ def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | No
             return _subject_button(Subject.OPEN_BREAKER, name, request)
     paused = QueueConfig.objects.filter(pk=job.queue_name, paused=True)
     if job.status == JobStatus.PENDING and paused.exists():
-        return _subject_button(Subject.PAUSED_QUEUE, job.queue_name, request)
+        reason = Reason(Obstacle.PAUSED_QUEUE, {"queue": job.queue_name})
+        return remedy_button(reason.remedy, request)
     return None
 
 
@@ -313,12 +321,9 @@ def _filter_of_dead_or_expired(problem: Problem, request: HttpRequest) -> dict[s
 
 
 def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
-    """Return the button that resumes a queue, recovers a worker's jobs or probes a breaker."""
+    """Return the button that recovers a worker's jobs or probes a breaker."""
     user = request.user
     match subject:
-        case Subject.PAUSED_QUEUE if has_permission(user, PAUSE_QUEUE):
-            label = _("Resume %(queue)s…") % {"queue": name}
-            return Fix(label, admin_url(request, "queueconfig", "resume", queue=name))
         case Subject.WORKER if has_permission(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if has_permission(user, MANAGE_BREAKER) and is_on_site(
@@ -329,7 +334,7 @@ def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | 
     return None
 
 
-def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
+def remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     """Return the button that applies a remedy, if it has one that the user may press."""
     if remedy.action is None:
         return None
@@ -340,7 +345,7 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     # An ``id`` goes into the URL's path, and the other arguments into its query string.
     path_args = [query.pop("id")] if "id" in query else []
     url = optional_url(request, model, page, *path_args, **query)
-    return Fix(str(label), url) if url else None
+    return Fix(str(label) % remedy.arguments, url) if url else None
 
 
 def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:

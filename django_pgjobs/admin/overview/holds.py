@@ -19,6 +19,7 @@ from django.http import HttpRequest
 from ...conf import PgJobsSettings
 from ...definitions.gates.keys import shared_key, split_key
 from ...monitoring.durations import duration
+from ...monitoring.reasons import Pause
 from ...monitoring.status.health import HealthData, read_health_data
 from ...monitoring.status.lateness import MAX_GATES_PER_KIND, is_late
 from ...monitoring.status.problems import COUNT_AT_MOST, Kind, Problem, format_job_count
@@ -28,15 +29,13 @@ from ...operations.actions.tenant_caps import CHANGE_TENANT
 from ...operations.tenant_names import format_tenant
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
-from ...store.monitoring.queues import QueueState
 from ...store.monitoring.server import ServerMode
 from ...store.monitoring.stuck import BlockedJobs
-from ...store.pauses import JobPauseState
 from ...utils.translation import gettext as _
 from ..common.links import optional_url
 from ..gates.limit_pages import label_key
 from ..tenant_caps import describe_cap
-from .pauses import PauseNotice, describe_paused_name, describe_paused_queue
+from .pauses import describe_pause
 
 #: How many holds of each kind are read, and how far a tenant's pending jobs are counted.
 _READ_AT_MOST: Final = 20
@@ -193,7 +192,7 @@ def _pause_notices(
         if (Kind.PAUSED_JOB, name) not in reported:
             blocked = [jobs for jobs in health.backlog.blocked if jobs.gate == PAUSE + name]
             yield _pause_notice(
-                describe_paused_name(request, name, pause.pause_reason),
+                request,
                 pause,
                 jobs=sum(jobs.jobs for jobs in blocked),
                 has_more=any(jobs.has_more for jobs in blocked),
@@ -201,17 +200,12 @@ def _pause_notices(
     for queue in health.queues:
         name = queue.queue_name
         if queue.is_paused and (Kind.PAUSED_QUEUE, name) not in reported:
-            yield _pause_notice(
-                describe_paused_queue(request, name, queue.pause_reason),
-                queue,
-                jobs=queue.pending,
-                has_more=queue.pending >= COUNT_AT_MOST,
-            )
+            has_more = queue.pending >= COUNT_AT_MOST
+            yield _pause_notice(request, queue, jobs=queue.pending, has_more=has_more)
 
 
-def _pause_notice(
-    notice: PauseNotice, pause: JobPauseState | QueueState, *, jobs: int, has_more: bool
-) -> HoldNotice:
+def _pause_notice(request: HttpRequest, pause: Pause, *, jobs: int, has_more: bool) -> HoldNotice:
+    notice = describe_pause(request, pause)
     return HoldNotice(
         text=notice.text,
         actor=pause.paused_by,

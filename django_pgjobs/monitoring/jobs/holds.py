@@ -11,11 +11,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from shlex import quote
 from typing import Final
 
 from ...models import ActiveJob, Breaker
-from ...operations.access.actors import display_actor_name
 from ...schema.gate_names import (
     BATCH,
     BREAKER,
@@ -37,12 +35,10 @@ from ...store.monitoring.gates import (
     read_limit_capacity,
 )
 from ...store.monitoring.stuck import LimitRule, list_blockers, list_limit_rules
-from ...store.pauses import read_job_pauses
 from ...utils.translation import gettext as _
-from ...utils.translation import ngettext
-from ..database.findings import format_number
 from ..durations import duration, local_time
-from ..status.problems import COUNT_AT_MOST
+from ..reasons import explain_limit_pause
+from ..status.problems import COUNT_AT_MOST, count_jobs
 from .restarts import explain_wait_for_hook
 
 _TOO_MANY_FAILURES: Final = re.compile(
@@ -120,33 +116,9 @@ def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
     return Hold(text % values, f"{translate_breaker_reason(breaker)} {advice % values}".lstrip())
 
 
-def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
-    """Explain that all jobs with a job's name are paused; return None if they are not."""
-    pauses = read_job_pauses(connection)
-    pause = next((pause for pause in pauses if job.job_name in pause.job_names), None)
-    if pause is None:
-        return None
-    values = {
-        "job": pause.job_name,
-        "time": rounded_duration(pause.paused_for),
-        "actor": display_actor_name(pause.paused_by),
-        "reason": pause.pause_reason,
-        "left": rounded_duration(max(pause.resumes_in or timedelta(0), timedelta(0))),
-    }
-    if pause.pause_reason:
-        details = [_("Paused by %(actor)s: “%(reason)s”.")]
-    else:
-        details = [_("Paused by %(actor)s.")]
-    if pause.resumes_in is not None:
-        details.append(_("They resume automatically in %(left)s."))
-    command = _("To resume them now: manage.py pgjobs_resume --job %(job)s")
-    sentences = [" ".join(details) % values, command % {"job": quote(pause.job_name)}]
-    text = _("All jobs named '%(job)s' were paused %(time)s ago.")
-    return Hold(text % values, " ".join(sentences))
-
-
 def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
-    return explain_job_pause(connection, job) or _explain_ended_wait(job, _("the end of a pause"))
+    """Explain the wait after a pause. While the pause lasts, the job has a ``Reason`` instead."""
+    return _explain_ended_wait(job, _("the end of a pause"))
 
 
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
@@ -227,13 +199,8 @@ def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, remaining: tim
 def _explain_shortage(job: ActiveJob, limit: LimitRule, capacity: LimitCapacity) -> str | None:
     """Explain why a limit has no capacity for a job; return None if it has enough."""
     cost = job.held_cost or 1
-    if limit.is_key_paused:
-        return _(
-            "The limit is paused for this job's tenant or key. Raise or remove that override in "
-            "the admin, under Limits."
-        )
-    if limit.is_zero:
-        return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
+    if pause := explain_limit_pause(limit):
+        return pause.as_text()
     # ``seats`` are the free permits of the concurrency limit, and ``uses`` those of the rate
     # limit. A job that costs more than the whole limit needs only all of its permits.
     if capacity.seats is not None and capacity.seats < min(cost, limit.concurrency or cost):
@@ -326,13 +293,6 @@ _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]]
     JOB: _find_job,
     BATCH: _find_batch,
 }
-
-
-def count_jobs(number: int) -> str:
-    """Return ``1 job``, ``2 jobs`` or ``10,000 jobs or more``."""
-    if number >= COUNT_AT_MOST:
-        return _("%(count)s jobs or more") % {"count": format_number(COUNT_AT_MOST)}
-    return ngettext("%(count)s job", "%(count)s jobs", number) % {"count": format_number(number)}
 
 
 def rounded_duration(time: timedelta | None) -> str:

@@ -1,8 +1,8 @@
 """Find what keeps workers from claiming a job, and say what to do about it.
 
 ``pgjobs_why`` and the admin show the result. ``take_snapshot`` reads the state once. Then there is
-one function for each possible obstacle, such as a paused queue, which yields a sentence if that
-obstacle applies.
+one function for each possible obstacle, such as a locked row, which yields a sentence if that
+obstacle applies. Pauses and caps need none: they are the snapshot's ``reasons``.
 """
 
 from __future__ import annotations
@@ -13,13 +13,11 @@ from datetime import datetime
 from typing import Any, Final
 
 from django.db.models import QuerySet
-from django.utils.text import Truncator
 
 from ...conf import get_connection, get_settings
 from ...definitions.registry import registry
 from ...handler.errors import was_refused
-from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
-from ...operations.access.actors import display_actor_name
+from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker
 from ...operations.tenant_names import format_tenant
 from ...schema.job_meta import TASK_ID
 from ...states import JobStatus
@@ -28,21 +26,20 @@ from ...store.history import CLOCK_SKEW
 from ...store.maintenance.upkeep import read_clock
 from ...store.monitoring.jobs import (
     Locker,
-    TenantCap,
     count_ahead,
     count_in_flight,
     find_lock_holder,
     find_locker,
-    list_caps,
 )
 from ...store.monitoring.server import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
+from ..reasons import Obstacle, Reason, read_reasons
 from ..status.job_problems import advice_on_refusal
 from ..status.lateness import is_unknown_job
-from ..status.problems import COUNT_AT_MOST
-from .holds import count_jobs, explain_breaker, rounded_duration
+from ..status.problems import COUNT_AT_MOST, count_jobs
+from .holds import explain_breaker, rounded_duration
 
 #: How many job names are listed for busy workers.
 _NAMES_LISTED: Final = 5
@@ -55,9 +52,8 @@ class Snapshot:
     Attributes:
         now: the server's time.
         workers: the workers that are responsive.
-        pause: the settings of the job's queue, if it is paused.
+        reasons: the pauses, caps and missing workers that apply to the job.
         breakers: the breakers that are not closed, excluding per-key ones.
-        cap: the concurrency cap of the job's tenant, if it has one.
         locker: the session that has locked the job's row or, if it is running, blocks its handler.
         ahead: how many jobs are ahead of it, up to a bound.
         last_attempt: its latest unsuccessful attempt, if any.
@@ -69,14 +65,18 @@ class Snapshot:
     now: datetime
     vitals: Vitals
     workers: list[JobWorker]
-    pause: QueueConfig | None
+    reasons: list[Reason]
     breakers: list[Breaker]
-    cap: TenantCap | None
     locker: Locker | None
     ahead: int
     last_attempt: JobAttempt | None
     shows_errors: bool
     is_limited: bool
+
+    def explain(self, *obstacles: Obstacle) -> list[str]:
+        """Return a paragraph for each of these obstacles that applies."""
+        reasons = (reason for reason in self.reasons if reason.obstacle in obstacles)
+        return [reason.as_text(is_limited=self.is_limited) for reason in reasons]
 
     def shown_worker_id(self, worker_id: str | None) -> str | None:
         """Hide a worker id, which contains its host name, from a user limited to some tenants."""
@@ -113,9 +113,8 @@ def take_snapshot(
             workers=list(
                 JobWorker.objects.filter(heartbeat_at__gte=now - settings.unresponsive_after)
             ),
-            pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
+            reasons=read_reasons([job])[job.pk],
             breakers=list(unkeyed_breakers.exclude(state=Breaker.State.CLOSED)),
-            cap=next(iter(list_caps(connection, [job.tenant_id])), None),
             locker=find_session(connection, job.pk),
             ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
             last_attempt=last,
@@ -178,48 +177,16 @@ def explain_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         yield text % {"job": job.pk, "time": rounded_duration(snapshot.now - job.expires_at)}
 
 
-def explain_queue_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
-    """Yield a sentence if the queue of a job is paused."""
-    queue = snapshot.pause
-    if queue is not None:
-        text = (
-            _("Queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
-            if queue.paused_by and not snapshot.is_limited
-            else _("Queue '%(queue)s' was paused %(time)s ago.")
-        )
-        values = {
-            "queue": queue.pk,
-            "actor": display_actor_name(queue.paused_by),
-            "time": rounded_duration(snapshot.now - (queue.paused_at or snapshot.now)),
-        }
-        sentences = [text % values]
-        if queue.pause_reason and not snapshot.is_limited:
-            reason = Truncator(queue.pause_reason).chars(200).rstrip(".")
-            sentences.append(_("Reason: %(reason)s.") % {"reason": reason})
-        sentences.append(_("To resume it: manage.py pgjobs_resume %(queue)s") % values)
-        yield " ".join(sentences)
-
-
 def explain_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
     is_celery_task = TASK_ID in (job.meta or ())
     if not (snapshot.vitals.workers or is_celery_task):
         yield _("No workers are running. Start one with manage.py pgjobs_worker.")
-    elif snapshot.workers_serving(job.queue_name):
-        return
-    elif any(job.queue_name in worker.queues for worker in snapshot.workers):
-        text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
-        advice = _("Stop draining one of them, or start another worker.")
-        yield f"{text} {advice}"
-    elif is_celery_task:
+    elif is_celery_task and snapshot.explain(Obstacle.UNSERVED_QUEUE):
         text = _("Queue '%(queue)s' has no workers. Start one: celery worker -Q %(queue)s")
         yield text % {"queue": job.queue_name}
     else:
-        text = _(
-            "Queue '%(queue)s' has no workers. Start one: manage.py pgjobs_worker --queues "
-            "%(queue)s"
-        )
-        yield text % {"queue": job.queue_name}
+        yield from snapshot.explain(Obstacle.UNSERVED_QUEUE, Obstacle.DRAINING_WORKERS)
 
 
 def explain_refused_job(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
@@ -241,25 +208,6 @@ def explain_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     for breaker in snapshot.breakers:
         if job.job_name in breaker.job_names:
             yield explain_breaker(job, breaker, snapshot.now).as_text(is_short=snapshot.is_limited)
-
-
-def explain_tenant_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
-    """Yield a sentence if a job's tenant is at its concurrency cap or is being moved."""
-    cap = snapshot.cap
-    if cap is None:
-        return
-    if cap.is_held:
-        # Do not suggest raising the cap: the jobs would run while their data is being moved.
-        text = _("Tenant %(tenant)s is on hold for a move between shards.")
-        advice = _("Finish the move with manage.py pgjobs_move_tenant.")
-        yield f"{text % {'tenant': format_tenant(job.tenant_id)}} {advice}"
-    elif cap.running >= cap.cap:
-        text = _(
-            "Tenant %(tenant)s is at its concurrency cap of %(jobs)s, with %(running)d running. "
-            "You can raise the cap in the admin, under Tenants."
-        )
-        tenant = format_tenant(job.tenant_id)
-        yield text % {"tenant": tenant, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
 def explain_jobs_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

@@ -12,15 +12,15 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
-from ...operations.tenant_names import format_tenant, read_tenant_names
 from ...store.execute import Executor
 from ...store.monitoring.jobs import TenantCap, list_caps
 from ...store.monitoring.occupancy import SlotHolder, count_late_emails, list_slot_holders
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
 from ...store.monitoring.stuck import LongRun
 from ...utils.translation import gettext as _
+from ..reasons import Obstacle, explain_cap
 from .lateness import ROWS_AT_MOST
-from .problems import COUNT_AT_MOST
+from .problems import COUNT_AT_MOST, tenant_label
 from .remedies import Action, Remedy, remedy
 
 #: One check examines this many late queues. The others get general advice.
@@ -160,32 +160,21 @@ def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
 
 
 def _explain_cap(cap: TenantCap) -> Iterator[str | Remedy]:
-    values = {"tenant": tenant_label(cap.tenant_id), "most": cap.cap}
-    if cap.is_held:
-        yield _("Tenant %(tenant)s is on hold for a move between shards.") % values
-        return
-    if cap.running > cap.cap:
+    reason = explain_cap(cap)
+    if reason.obstacle is Obstacle.TENANT_MOVE:
+        # The move's own problem has the remedy.
+        yield reason.text
+    elif cap.running > cap.cap:
         text = _(
             "Tenant %(tenant)s is above its concurrency cap of %(most)d, which takes effect as "
             "its running jobs finish."
         )
-        yield remedy(text, **values)
-        return
-    text = _(
-        "Tenant %(tenant)s is at its concurrency cap of %(most)d. Only tenants at their caps are "
-        "late."
-    )
-    yield text % values
-    yield advice_on_cap(cap)
-    yield remedy(_("If this wait is expected, raise the queue's target."))
-
-
-def advice_on_cap(cap: TenantCap) -> Remedy:
-    """Return the advice to raise a tenant's cap, with its button."""
-    change = remedy(
-        _("To run more of their jobs at once, raise the cap in the admin, under Tenants.")
-    )
-    return change.applied_by(Action.CHANGE_CAP, tenant=cap.tenant_id, max_concurrent_jobs=cap.cap)
+        yield remedy(text, tenant=tenant_label(cap.tenant_id), most=cap.cap)
+    else:
+        yield reason.text
+        yield _("Only tenants at their caps are late.")
+        yield reason.remedy
+        yield remedy(_("If this wait is expected, raise the queue's target."))
 
 
 def _explain_holders(
@@ -253,8 +242,3 @@ def _advice_on_noisy_tenant(tenant: int, label: str, most: int) -> Iterator[Reme
         '`PGJOBS["SLOW_LIMITS"]`.'
     )
     yield remedy(text, most=most)
-
-
-def tenant_label(tenant: int) -> str:
-    """Return a tenant's id and name, for the text of a problem."""
-    return format_tenant(tenant, read_tenant_names([tenant], timeout="1s"))

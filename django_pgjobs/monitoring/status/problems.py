@@ -271,6 +271,18 @@ def format_job_count(jobs: int, *, has_more: bool = False) -> str:
     return f"{count}+" if has_more or jobs >= COUNT_AT_MOST else count
 
 
+def count_jobs(number: int) -> str:
+    """Return ``1 job``, ``2 jobs`` or ``10,000 jobs or more``."""
+    if number >= COUNT_AT_MOST:
+        return _("%(count)s jobs or more") % {"count": format_number(COUNT_AT_MOST)}
+    return ngettext("%(count)s job", "%(count)s jobs", number) % {"count": format_number(number)}
+
+
+def tenant_label(tenant: int) -> str:
+    """Return a tenant's id and name, for the text of a problem."""
+    return format_tenant(tenant, read_tenant_names([tenant], timeout="1s"))
+
+
 def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:
     """Return the part of a health report that lists its problems, as plain values for JSON."""
     return {

@@ -11,13 +11,13 @@ from datetime import timedelta
 from typing import Final
 
 from ...definitions.registry import registry
-from ...operations.access.actors import display_actor_name
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.workers import Vitals
 from ...utils.parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration
+from ..reasons import Obstacle, Reason, explain_pause
 from .late_queues import Occupancy, explain_wait
 from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
 from .remedies import Action, Remedy, remedy
@@ -109,18 +109,13 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
         "Queue '%(queue)s' is paused, and %(jobs)s jobs are pending.",
         queue.pending,
     )
-    if queue.paused_by:
-        paused = _("Paused by %(actor)s %(time)s ago.")
-    else:
-        paused = _("Paused %(time)s ago.")
-    time = duration(queue.paused_for or timedelta(0))
+    reason = explain_pause(queue)
     return _queue_problem(
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": format_job_count(queue.pending)},
-        paused % {"actor": display_actor_name(queue.paused_by), "time": time},
-        f"“{queue.pause_reason}”" if queue.pause_reason else "",
-        remedy(_("Resume the queue when it is safe to run its jobs.")),
+        *reason.facts(),
+        reason.remedy,
         kind=Kind.PAUSED_QUEUE,
         subject=Subject.PAUSED_QUEUE,
     )
@@ -185,7 +180,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": format_job_count(queue.pending)},
-        remedy(_("Stop draining one of them, or start another worker.")),
+        Reason(Obstacle.DRAINING_WORKERS, {}).remedy,
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.DRAINS,
     )

@@ -22,6 +22,8 @@ class Action(Enum):
     REDRIVE_JOB = auto()
     RESUME_JOBS = auto()
     RESUME_LIMIT = auto()
+    RESUME_QUEUE = auto()
+    RESUME_TENANT = auto()
     RETRY_JOBS = auto()
 
 
@@ -57,7 +59,7 @@ class Remedy:
         )
         return replace(self, parts=tuple(parts))
 
-    def applied_by(self, action: Action, **arguments: object) -> Remedy:
+    def applied_by(self, action: Action | None, **arguments: object) -> Remedy:
         """Return this remedy with a button."""
         return replace(self, action=action, arguments=arguments)
 

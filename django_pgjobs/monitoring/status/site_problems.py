@@ -39,6 +39,7 @@ from ..database.server_checks import STALE_AFTER, check_locks, check_server
 from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import translate_breaker_reason
+from ..reasons import Obstacle, Reason
 from .job_problems import describe_release, error_name
 from .lateness import Backlog
 from .problems import (
@@ -436,9 +437,10 @@ def problems_of_locks(state: ServerState) -> Iterator[Problem]:
 
 
 def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
+    reason = Reason(Obstacle.TENANT_MOVE, {"tenant": tenant})
     return build_problem(
-        _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
-        remedy(_("Finish the move with `manage.py pgjobs_move_tenant`.")),
+        reason.text,
+        reason.remedy,
         kind=Kind.TENANT_MOVE,
         key=problem_key(Kind.TENANT_MOVE, tenant),
         subject=Subject.TENANT_MOVE,

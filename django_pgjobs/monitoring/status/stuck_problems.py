@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from ...operations.access.actors import display_actor_name
 from ...states import JobStatus
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit
@@ -23,9 +22,17 @@ from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
+from ..reasons import explain_cap, explain_limit_pause, explain_pause
 from .job_problems import describe_release, error_name, format_status_option, renamed_job_advice
-from .late_queues import advice_on_cap, tenant_label
-from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
+from .problems import (
+    Kind,
+    Problem,
+    Subject,
+    build_problem,
+    format_job_count,
+    problem_key,
+    tenant_label,
+)
 from .remedies import Action, Remedy, remedy
 
 #: How many jobs a problem names by id.
@@ -218,11 +225,8 @@ def _schedule_behind_problem(
 
 
 def _advice_on_limit(limit: stuck.LimitRule, blocked: Blocked) -> Iterator[Remedy]:
-    if limit.is_key_paused:
-        yield remedy(_("To resume the tenant or key, find its pause on the admin's overview."))
-    elif limit.is_zero:
-        resume = remedy(_("Resume the limit in the admin when it is safe to run its jobs."))
-        yield resume.applied_by(Action.RESUME_LIMIT, name=limit.name)
+    if pause := explain_limit_pause(limit):
+        yield pause.remedy
     else:
         yield remedy(_("Raise it in the admin, under Limits."))
         if len({jobs.queue_name for jobs in blocked}) > 1:
@@ -262,15 +266,13 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
         "%(name)s is paused, and %(jobs)s jobs are waiting.",
         count,
     )
-    by = _("Paused by %(actor)s %(time)s ago.") if pause.paused_by else _("Paused %(time)s ago.")
     name = pause.job_name
-    resume = _("When it is safe to run them: `manage.py pgjobs_resume --job %(name)s`")
+    reason = explain_pause(pause)
     return _describe_blocked(
         blocked,
         text % {"name": name, "jobs": jobs},
-        by % {"actor": display_actor_name(pause.paused_by), "time": duration(pause.paused_for)},
-        f"“{pause.pause_reason}”" if pause.pause_reason else "",
-        remedy(resume, name=name).applied_by(Action.RESUME_JOBS, job=name),
+        *reason.facts(),
+        reason.remedy,
         kind=Kind.PAUSED_JOB,
         key=problem_key("pause", name),
         subject=Subject.PAUSED_JOB,
@@ -307,7 +309,7 @@ def behind_hold_problem(
     if isinstance(hold, TenantCap):
         text = _("That job is held back by tenant %(tenant)s's concurrency cap of %(most)d.")
         cause = text % {"tenant": tenant, "most": hold.cap}
-        advice = advice_on_cap(hold)
+        advice = explain_cap(hold).remedy
     else:
         text = _("That job of tenant %(tenant)s is held back by an override of limit '%(name)s'.")
         cause = text % {"tenant": tenant, "name": hold.name}

@@ -81,14 +81,14 @@ def test_without_a_noisy_tenant_only_the_job_is_named(site, tenants):
     assert "tenant" not in text.lower()
 
 
-@pytest.mark.parametrize("most", [0, 2])
-def test_a_cap_explains_its_backlog(site, most):
+@pytest.mark.parametrize(("most", "state"), [(0, "paused"), (2, "at its concurrency cap of 2")])
+def test_a_cap_explains_its_backlog(site, most, state):
     cap(most)
     run(most)
     late(NOISY)
     factories.pending_job(tenant_id=QUIET)
 
-    assert f"Tea Shop (7) is at its concurrency cap of {most}" in detail(site)
+    assert f"Tea Shop (7) is {state}" in detail(site)
 
 
 @pytest.mark.parametrize("other", [0, QUIET])
