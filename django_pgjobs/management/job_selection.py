@@ -22,7 +22,7 @@ from ..monitoring.database.schema import require_schema
 from ..operations.access.audit import record
 from ..operations.access.system_actors import SystemActor
 from ..operations.actions import count_matching
-from ..operations.actions.forecasts import Batches, Skips
+from ..operations.actions.forecasts import Batches, Forecast
 from ..operations.actions.reasons import check_reason
 from ..operations.actions.selection import BATCH, find_batches, throttled
 from ..operations.bulk import KINDS, Pace, ask
@@ -258,7 +258,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         text = f"maintenance will {self.verb}: {total} (audit log entry {listed})"
         self.write({"matching": total, "entry": entries[0], "entries": entries}, [text], options)
 
-    def forecast(self, batches: Batches, options: dict[str, Any]) -> tuple[Skips, Skips]:
+    def forecast(self, batches: Batches, options: dict[str, Any]) -> Forecast:
         """Return the jobs that the action would leave unchanged, and notes on the others."""
         return KINDS[self.verb].forecast(batches, **self.action_options(options))
 

@@ -8,7 +8,7 @@ from typing import Any, cast
 from django.core.management.base import CommandError
 
 from ...operations.actions import reassignments
-from ...operations.actions.forecasts import ALREADY_THERE, FINISHED, RUNNING, Batches, Skips
+from ...operations.actions.forecasts import ALREADY_THERE, FINISHED, RUNNING, Batches, Forecast
 from ...operations.actions.moves import (
     JobMove,
     check_destination,
@@ -80,10 +80,10 @@ class Command(MatchingCommand[JobMove]):
         tenant = options["new_tenant"]
         return reassignments.reassign(self.actor, ids, tenant, reason=options["reason"])
 
-    def forecast(self, batches: Batches, options: dict[str, Any]) -> tuple[Skips, Skips]:
+    def forecast(self, batches: Batches, options: dict[str, Any]) -> Forecast:
         if not _changes_tenant(options):
             return super().forecast(batches, options)
-        return reassignments.forecast_reassignment(batches, options["new_tenant"]), iter(())
+        return Forecast(reassignments.forecast_reassignment(batches, options["new_tenant"]))
 
     def action_options(self, options: dict[str, Any]) -> dict[str, Any]:
         return {name: options[f"to_{name}"] for name in ("queue", "job") if options[f"to_{name}"]}

@@ -3,8 +3,7 @@
 These functions use the actions' own rules, but only read. Running an action and rolling it back
 would lock its jobs, and workers and other operators' actions would skip them meanwhile.
 
-Each action has a function that returns the jobs that it would skip, each with the reason. Those
-for a cancellation and a redrive also return *notes*: warnings about the jobs that would change.
+Each action has a function that returns its ``Forecast``.
 
 A job *comes back* when a redrive makes it unfinished again, either because it was selected or
 because it depends on a job that was. A *hook* is a job's ``on_failure`` job.
@@ -12,9 +11,9 @@ because it depends on a job that was. A *hook* is a job's ``on_failure`` job.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from django.db import InterfaceError, InternalError, OperationalError
 from django.utils.translation import gettext_noop
@@ -49,8 +48,8 @@ from .step_forecasts import notes_on_steps
 #: Job ids on the current shard, in the batches in which the action gets them.
 Batches: TypeAlias = Iterable[list[JobId]]
 
-#: The id of each job that would be skipped, with a sentence that says why.
-Skips: TypeAlias = Iterator[tuple[JobId, str]]
+#: Job ids, each with a sentence about that job.
+Remarks: TypeAlias = Iterable[tuple[JobId, str]]
 
 RUNNING: Final = gettext_noop("The job is running.")
 FINISHED: Final = gettext_noop("The job has finished.")
@@ -89,7 +88,14 @@ INTERRUPTIONS: Final = frozenset(
 )
 
 
-def forecast_cancel(batches: Batches) -> tuple[Skips, Skips]:
+class Forecast(NamedTuple):
+    """The jobs that an action would skip and why, and warnings about those it would change."""
+
+    skips: Remarks
+    notes: Remarks = ()
+
+
+def forecast_cancel(batches: Batches) -> Forecast:
     """Return the jobs that it is too late to cancel, and notes on those that start a hook."""
     too_late: list[JobId] = []
     with_hook: list[JobId] = []
@@ -105,7 +111,7 @@ def forecast_cancel(batches: Batches) -> tuple[Skips, Skips]:
         # A job is on standby while it waits for a job with its key that is being cancelled. If it
         # ends before that job, it runs no hook.
         with_hook += sorted(pk for pk in hooked_ids if outgoing.get(pk) is not HolderState.STANDBY)
-    return ((pk, FINISHED) for pk in too_late), ((pk, STARTS_HOOK) for pk in with_hook)
+    return Forecast([(pk, FINISHED) for pk in too_late], [(pk, STARTS_HOOK) for pk in with_hook])
 
 
 def names_with_hooks() -> list[str]:
@@ -114,46 +120,43 @@ def names_with_hooks() -> list[str]:
     return list(JobHook.objects.exclude(hook_name=SETTLE).values_list("pk", flat=True))
 
 
-def forecast_purge(batches: Batches) -> Skips:
-    """Yield the jobs that ``purge`` would skip."""
-    return (
+def forecast_purge(batches: Batches) -> Forecast:
+    """Return the jobs that ``purge`` would skip."""
+    return Forecast(
         (pk, why) for ids in batches for pk, why in _running_or_finished(ids) if why == RUNNING
     )
 
 
-def forecast_reschedule(batches: Batches, at: datetime | str | None = None) -> Skips:
-    """Yield the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
+def forecast_reschedule(batches: Batches, at: datetime | str | None = None) -> Forecast:
+    """Return the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
+    skips: dict[JobId, str] = {}
     for ids in batches:
-        reasons = dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
         # If several reasons apply to a job, the last one counts.
-        reasons |= {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
-        reasons |= dict(_running_or_finished(ids))
-        yield from reasons.items()
+        skips |= dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
+        skips |= {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
+        skips |= dict(_running_or_finished(ids))
+    return Forecast(skips.items())
 
 
-def forecast_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:
-    """Yield the jobs that ``move`` would skip or refuse.
+def forecast_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Forecast:
+    """Return the jobs that ``move`` would skip or refuse.
 
-    Without a destination, yield only those that can't be moved anywhere.
+    Without a destination, return only those that can't be moved anywhere.
     """
+    skips: list[tuple[JobId, str]] = []
     taken_keys: set[tuple[int, str]] = set()
     for ids in batches:
-        yield from _running_or_finished(ids)
+        skips += _running_or_finished(ids)
         if queue or job:
             target = check_destination(queue, job)
             jobs = list(movable(ids, target))
             moved, _, refused = plan_moves(jobs, queue, target, taken=taken_keys, is_dry_run=True)
             unmoved = (JobId(row.pk) for row in jobs if row.pk not in moved)
-            yield from ((pk, refused.get(pk, ALREADY_THERE)) for pk in unmoved)
+            skips += ((pk, refused.get(pk, ALREADY_THERE)) for pk in unmoved)
+    return Forecast(skips)
 
 
-def forecast_redrive_skips(batches: Batches) -> Skips:
-    """Yield the jobs that ``redrive`` would not bring back, not even with a parent."""
-    skips, _notes = forecast_redrive(batches)
-    return skips
-
-
-def forecast_redrive(batches: Batches) -> tuple[Skips, Skips]:
+def forecast_redrive(batches: Batches) -> Forecast:
     """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
     selected: set[JobId] = set()
     # The jobs that would come back, with the idempotency key that each would take.
@@ -174,7 +177,7 @@ def forecast_redrive(batches: Batches) -> tuple[Skips, Skips]:
             # If a selected job was also refused as a dependent, report that reason.
             skipped[pk] = refused_dependents.get(pk, why)
     skips = ((pk, why) for pk, why in skipped.items() if pk not in coming_back)
-    return skips, _notes_on_redrive(set(coming_back), selected)
+    return Forecast(skips, _notes_on_redrive(set(coming_back), selected))
 
 
 def _check_dependents(
@@ -197,7 +200,7 @@ def _check_dependents(
     return {}, refused_dependents
 
 
-def _notes_on_redrive(coming_back: set[JobId], selected: set[JobId]) -> Skips:
+def _notes_on_redrive(coming_back: set[JobId], selected: set[JobId]) -> Remarks:
     """Yield the warnings about the jobs that would come back. A job may have several."""
     runnable = set(coming_back)
     for ids in batched(sorted(coming_back), BATCH):
@@ -304,7 +307,7 @@ def _check_redrivable(
     return accepted, refused
 
 
-def _running_or_finished(ids: list[JobId]) -> Skips:
+def _running_or_finished(ids: list[JobId]) -> Remarks:
     """Yield the jobs that are running or finished, each with the sentence that says so."""
     statuses = dict(ActiveJob.objects.filter(pk__in=ids).values_list("pk", "status"))
     for job_id in ids:

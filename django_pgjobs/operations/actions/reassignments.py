@@ -41,7 +41,7 @@ from ..all_shards import on_all_shards, on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from ..job_names import name_of_job
 from ..tenant_inputs import resolve_tenant
-from .forecasts import ALREADY_THERE, FINISHED, Batches
+from .forecasts import ALREADY_THERE, FINISHED, Batches, Remarks
 from .moves import MOVE_JOB, JobMove
 from .reasons import check_reason
 from .redrives import KeyLocked, key_lock_timeout
@@ -120,7 +120,7 @@ def reassign_matching(
     return result
 
 
-def forecast_reassignment(batches: Batches, tenant: int | None) -> Iterator[tuple[JobId, str]]:
+def forecast_reassignment(batches: Batches, tenant: int | None) -> Remarks:
     """Yield the jobs that ``reassign`` would refuse or skip."""
     occupied: Occupied = {}
     for ids in batches:

@@ -84,7 +84,7 @@ def test_rescheduling_skips_a_waiting_workflow(payment, delay):
     run_jobs()
     before = ActiveJob.objects.values().get()
 
-    assert list(dict(forecast_reschedule([[job.id]]))) == [job.id]
+    assert list(dict(forecast_reschedule([[job.id]]).skips)) == [job.id]
     assert operations.reschedule(job, delay=delay).skipped == [job.id]
     assert ActiveJob.objects.values().get() == before
 

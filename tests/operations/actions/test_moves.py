@@ -313,7 +313,7 @@ def test_only_the_move_itself_writes_large_arguments_again(settings, tmp_path):
     }
     job = echo.enqueue("x" * 2000)
 
-    assert list(forecast_move([[job.id]], job=collect.name)) == []
+    assert list(forecast_move([[job.id]], job=collect.name).skips) == []
     assert len(list(tmp_path.rglob("*.json"))) == 1
     assert operations.move(job, job=collect).moved == [job.id]
 

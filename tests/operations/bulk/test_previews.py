@@ -142,8 +142,9 @@ def test_duplicates_in_different_batches_are_foreseen():
     ended = [[cancelled(notify.enqueue(1)).id] for _ in range(2)]
     waiting = [[noop.enqueue().id] for _ in range(2)]
 
-    assert dict(forecasts.forecast_redrive_skips(ended)) == {ended[1][0]: forecasts.KEY_HELD}
-    assert dict(forecasts.forecast_move(waiting, job=notify.name)) == {waiting[1][0]: DUPLICATE}
+    assert dict(forecasts.forecast_redrive(ended).skips) == {ended[1][0]: forecasts.KEY_HELD}
+    skips, _notes = forecasts.forecast_move(waiting, job=notify.name)
+    assert dict(skips) == {waiting[1][0]: DUPLICATE}
 
 
 def test_a_preview_says_when_it_ran_out_of_time(monkeypatch):
@@ -336,7 +337,7 @@ def test_a_preview_says_what_becomes_of_dependents():
     assert redrive_notes(parent) == {child.id: forecasts.DEPENDENT}
     assert redrive_notes(manual) == {manual.id: forecasts.CANCELLED_AGAIN}
     assert redrive_notes(parent, child, manual) == {}
-    assert dict(forecasts.forecast_redrive_skips([[child.id]])) == {child.id: forecasts.UNMET}
+    assert dict(forecasts.forecast_redrive([[child.id]]).skips) == {child.id: forecasts.UNMET}
     assert previews.preview(None, ChosenJobs((child.id,)), "cancel").affected == 1
 
 
