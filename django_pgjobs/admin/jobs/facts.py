@@ -84,7 +84,7 @@ def read_row_details(
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     unresponsive = JobWorker.objects.filter(is_unresponsive()).values_list("pk", flat=True)
-    queues = jobs if is_limited else QueueConfig.objects.only("pk")
+    configured = QueueConfig.objects.values_list("pk", flat=True)
     attempts = last_attempts(failed, shows_payloads=shows_payloads)
     if with_last_failures:
         attempts = attempts.filter(Q(outcome__in=FAILURES) | _IS_STEP_FAILURE)
@@ -98,7 +98,7 @@ def read_row_details(
         waits=find_waits(jobs),
         step_retries=find_step_retries(jobs),
         unresponsive=frozenset(unresponsive),
-        queues=[row.queue_name for row in queues],
+        queues=[job.queue_name for job in jobs] if is_limited else list(configured),
     )
 
 
