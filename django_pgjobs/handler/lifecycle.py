@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from ..definitions.definition import JobDefinition
     from ..store.finish import UnsuccessfulEnding
     from .context import JobContext
-    from .steps.records import StepRetry
+    from .steps.journal import StepRetry
 
 #: An attribute of a task's handler: the time limit that the task declares, in seconds, or None.
 TIME_LIMIT: Final = "task_time_limit"

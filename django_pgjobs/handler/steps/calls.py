@@ -61,8 +61,7 @@ from ..errors import class_path, error_chain
 from ..free_retries import SHUTDOWN, minimum_retry_delay, next_free_retry
 from ..shutdowns import is_caused_by_shutdown, wait_for_stop_signal
 from ..timeouts import interruptible, uninterruptible
-from .journal import Journal
-from .records import StepRetry
+from .journal import Journal, StepRetry
 from .values import encode_step_result
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -47,7 +47,7 @@ from ..timeouts import has_timed_out
 from . import branches
 from .branches import Branches, Deferred, Rank, deferrable, may_defer
 from .failures import rebuild_with_stand_in
-from .records import Records, StepRetry, calling_step, enclosing_step, submitting_step
+from .records import Records, calling_step, enclosing_step, submitting_step
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
 
@@ -98,6 +98,16 @@ class _Ending:
     suspension: Suspended | None = None
     #: Whether a step, and not only a wait, has suspended the attempt.
     is_suspended_by_step: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StepRetry:
+    """A failure of a step that its own ``max_attempts`` retries. ``tries`` counts from 1."""
+
+    name: str
+    error: Exception
+    tries: int
+    max_attempts: int
 
 
 class JournalHook:

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -72,16 +72,6 @@ def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
             submitting_step.reset(token)
 
     return run
-
-
-@dataclass(frozen=True, slots=True)
-class StepRetry:
-    """A failure of a step that its own ``max_attempts`` retries. ``tries`` counts from 1."""
-
-    name: str
-    error: Exception
-    tries: int
-    max_attempts: int
 
 
 class Records:

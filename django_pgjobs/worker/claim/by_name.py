@@ -371,7 +371,7 @@ class _Planner:
 
         ``follows_search`` is True for the first claim after a search.
         """
-        with_room = []
+        with_room: list[_Backlog] = []
         # Shuffle the pools, so that none always goes first.
         for pool in self.get_random().sample(list(next_jobs), len(next_jobs)):
             backlogs = self._build_backlogs(pool, next_jobs[pool], ignores_caps=ignores_caps)
