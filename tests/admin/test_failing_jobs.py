@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.monitoring.alerts.ledger import _redacted
+from django_pgjobs.monitoring.alerts.incidents import _redacted
 from django_pgjobs.monitoring.status.health import read_health_data
 from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.schema.gate_names import gate_label

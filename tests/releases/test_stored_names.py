@@ -21,16 +21,17 @@ SAVED = {
         "status job queue tenant batch fingerprint since until all error_classes fault"
     ),
     "alerts:Alert": "id kind text detail is_error database started_at ended_at escalated_at",
-    "monitoring.alerts.ledger:Delivery": "alert channels queued_at",
-    "monitoring.alerts.ledger:Growth": (
+    "monitoring.alerts.incidents:Growth": (
         "alerted_at active_at worse_at size threshold earlier lost total_lost was_capped "
         "has_spread spread_at"
     ),
-    "monitoring.alerts.ledger:Incident": (
+    "monitoring.alerts.incidents:Incident": (
         "started_at seen_at is_relapse alert peak growth symptoms sequels"
     ),
+    "monitoring.alerts.incidents:IncidentTracker": "incidents recovered",
+    "monitoring.alerts.ledger:Delivery": "alert channels queued_at",
     "monitoring.alerts.ledger:Ledger": (
-        "incidents recovered deliveries outage_id checked_at unheard_at unheard_channels"
+        "deliveries outage_id checked_at unheard_at unheard_channels"
     ),
     "handler.chunk_splits:Split": "part samples verdict",
     "handler.progress:JobProgress": "current total message",

@@ -12,7 +12,7 @@ the database sends an alert too, after a while.
 The recovery notice must have the id of the alert. It is sent by the first of these that can:
 
 1. The process that sent the alert.
-2. The next process on its host, which finds the ledger in a file; see outage_file.py.
+2. The next process on its host, which finds the ledger in a file; see ``_OutageFile``.
 3. Any process that has seen the outage, if the holder doesn't return. A container's replacement
    lacks the file, for example. For this case, the holder chooses the id of its next outage alert
    in advance, and stores it in the database's ledger as ``outage_id``.
@@ -22,17 +22,24 @@ An *interval* is the time between two checks.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
+from pathlib import Path
+from tempfile import gettempdir
 from time import monotonic
 from typing import Final
 from uuid import uuid4
 
+from django.db import connections
+
 from ...alerts import Alert
 from ...conf import PgJobsSettings
 from ..status.problems import Problem
-from .ledger import BEGIN_AFTER, Ledger
-from .outage_file import OutageFile
+from .incidents import BEGIN_AFTER
+from .ledger import Ledger
 
 #: A process that has never reached the database alerts after this many failed checks, at two per
 #: interval. It waits that long because a database may start after its workers.
@@ -55,7 +62,7 @@ class Outages:
         self.ledger = Ledger()
         self._settings = settings
         self._channels = channels
-        self._file = OutageFile(settings)
+        self._file = _OutageFile(settings)
         #: Whether to report an outage that began before this process. A successful check ends it.
         self._reports_at_startup = maintains
         self._next_alert_id = uuid4().hex
@@ -79,12 +86,12 @@ class Outages:
         # returns to send the recovery.
         if is_holder or has_adopted:
             self._outage_left_to_holder = None
-        elif not self.ledger.incidents:
+        elif not self.ledger.tracker.incidents:
             self._outage_left_to_holder = problem
         self._ended_at = None
         # Report now if the outage already has an alert, or if it has lasted since the startup.
         is_down_since_startup = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
-        if self.ledger.incidents or (is_down_since_startup and self._file.claim()):
+        if self.ledger.tracker.incidents or (is_down_since_startup and self._file.claim()):
             return self._record_in_ledger([problem])
         # Otherwise only the holder reports, once the outage has lasted long enough.
         self._outage_to_report = problem if is_holder else None
@@ -171,7 +178,7 @@ class Outages:
     def _record_in_ledger(self, problems: Sequence[Problem]) -> list[Alert]:
         """Record the outage, or its absence, in this process's ledger. Return the new alerts."""
         now = datetime.now(UTC)
-        alerts = self.ledger.note(
+        alerts = self.ledger.tracker.note(
             problems,
             ongoing=(),
             now=now,
@@ -184,3 +191,80 @@ class Outages:
             self._next_alert_id = uuid4().hex
         self.ledger.add(alerts, self._channels, now=now)
         return alerts
+
+
+class _OutageFile:
+    """A temporary file with the ledger of an outage, from its alert until the recovery's delivery.
+
+    The process that has locked it reports for its host. If that exits, the next one continues.
+    Without a usable file, as on a read-only file system, each process acts as if it were alone.
+    """
+
+    def __init__(self, settings: PgJobsSettings) -> None:
+        self._path = _outage_file_path(settings)
+        self._descriptor: int | None = None
+
+    def adopt(self) -> Ledger | None:
+        """Take over the alerts that an exited process has left, if any."""
+        with suppress(OSError, TypeError, ValueError):
+            if (descriptor := self._open_and_lock(flags=0)) is not None:
+                return Ledger.from_json(os.read(descriptor, os.fstat(descriptor).st_size).decode())
+        return None
+
+    def claim(self) -> bool:
+        """Become the process that reports. Return False if another one on this host is."""
+        try:
+            self._open_and_lock(flags=os.O_CREAT)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
+        return True
+
+    def save(self, ledger: Ledger) -> None:
+        """Write the file if this process has it, or delete it if nothing is left to send."""
+        if self._path is None or self._descriptor is None:
+            return
+        with suppress(OSError):
+            if ledger.is_open:
+                size = os.pwrite(self._descriptor, ledger.to_json().encode(), 0)
+                os.ftruncate(self._descriptor, size)
+            else:
+                self._path.unlink(missing_ok=True)
+                self.close()
+
+    def close(self) -> None:
+        """Leave the file to the next process."""
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+
+    def _open_and_lock(self, flags: int) -> int | None:
+        """Open and lock the file, and return its descriptor.
+
+        Return None if this process already has the file, or can't use it. Raise BlockingIOError if
+        another process has locked it.
+        """
+        if self._path is None or self._descriptor is not None:
+            return None
+        import fcntl  # noqa: PLC0415 - not on every system
+
+        descriptor = os.open(self._path, flags | os.O_RDWR | os.O_NOFOLLOW, 0o600)
+        try:
+            # Another user could have planted the file, to forge or suppress an alert.
+            if os.fstat(descriptor).st_uid == os.geteuid():
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                # Its last holder may have just deleted it.
+                if os.fstat(descriptor).st_nlink == 1:
+                    self._descriptor = descriptor
+        finally:
+            if self._descriptor is None:
+                os.close(descriptor)
+        return self._descriptor
+
+
+def _outage_file_path(settings: PgJobsSettings) -> Path | None:
+    server = [connections.settings[settings.database][key] for key in ("HOST", "PORT", "NAME")]
+    site = repr([server, settings.database, settings.alert_emails, settings.alert_webhook_url])
+    if hasattr(os, "getuid"):
+        with suppress(OSError):
+            return Path(gettempdir(), f"pgjobs-outage-{sha256(site.encode()).hexdigest()[:16]}")
+    return None

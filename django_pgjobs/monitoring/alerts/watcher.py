@@ -253,7 +253,7 @@ class Watcher:
         self._note_deliveries(ledger)
         _log_alerts(self._outages.take_over(ledger, now))
         if is_settling:
-            ledger.resume(now, self._interval)
+            ledger.tracker.resume(now, self._interval)
         # To save traffic, a query that was empty last time first only checks that it still is.
         with expecting_no_rows(connection, self._empty_statements):
             health_data = read_health_data(connection, self._settings)
@@ -264,7 +264,7 @@ class Watcher:
             ]
         # The texts show these tenants as hashed ids, which the alerts replace with names.
         tenants = find_hashed_tenants(problems, health_data)
-        alerts = ledger.note(
+        alerts = ledger.tracker.note(
             problems,
             ongoing=list(ongoing_keys(health_data)),
             now=now,

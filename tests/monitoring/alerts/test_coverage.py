@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.monitoring.alerts.ledger import Ledger
+from django_pgjobs.monitoring.alerts.incidents import IncidentTracker
 from django_pgjobs.monitoring.alerts.watcher import ongoing_keys, problems_to_alert
 from django_pgjobs.monitoring.status.health import read_health_data
 from django_pgjobs.monitoring.status.problems import COUNT_AT_MOST, Kind
@@ -35,12 +35,12 @@ def test_problems_beyond_the_cap_are_counted_and_alerted(connection):
 
 def test_an_error_that_newer_deaths_push_out_has_not_recovered(connection):
     factories.dead_job(fingerprint="old")
-    before, ledger = read_health_data(connection, get_settings()), Ledger()
+    before, tracker = read_health_data(connection, get_settings()), IncidentTracker()
     flood = replace(before, dead=[replace(before.dead[0], fingerprint="new", jobs=COUNT_AT_MOST)])
     start, interval = factories.server_now(), timedelta(seconds=10)
 
     def recoveries(symptoms, step):
-        alerts = ledger.note(
+        alerts = tracker.note(
             problems_to_alert(symptoms),
             ongoing_keys(symptoms),
             now=start + step * interval,

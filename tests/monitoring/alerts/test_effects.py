@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import JobWorker
-from django_pgjobs.monitoring.alerts.ledger import Ledger
+from django_pgjobs.monitoring.alerts.incidents import IncidentTracker
 from django_pgjobs.monitoring.status.problems import Kind, Problem
 from django_pgjobs.schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from tests.factories import pending_job
@@ -20,11 +20,11 @@ BLOCKED = Problem("Group ann@example.com waits.", kind=Kind.BLOCKED, private=("a
     [((BLOCKED,), "As a result: Group … waits. Stop it."), ((), "Stop it.")],
 )
 def test_an_alert_and_its_escalation_have_the_effects_without_arguments(consequences, detail):
-    ledger, alerts = Ledger(), []
+    tracker, alerts = IncidentTracker(), []
     for check, size in enumerate([1] * 5 + [100] * 5):
         hung = Problem("Jobs hang.", "Stop it.", size=size, consequences=consequences)
         now = START + check * INTERVAL
-        alerts += ledger.note([hung], (), now=now, interval=INTERVAL, database="default")
+        alerts += tracker.note([hung], (), now=now, interval=INTERVAL, database="default")
 
     first, escalation = alerts
     assert first.detail == detail

@@ -33,7 +33,9 @@ class Pager:
     def watch(self, *problems, minutes=2, ongoing=()):
         for _ in range(minutes):
             ledger = Ledger.from_json(self.state)
-            alerts = ledger.note(problems, ongoing, now=self.now, interval=INTERVAL, database="x")
+            alerts = ledger.tracker.note(
+                problems, ongoing, now=self.now, interval=INTERVAL, database="x"
+            )
             ledger.add(alerts, ["email"], now=self.now)
             self.sent += [one.alert for one in ledger.deliveries]
             ledger.deliveries = []

@@ -65,7 +65,7 @@ def test_the_first_check_after_a_restart_misses_neither_workers_nor_maintenance(
     watcher.resign()
 
     after = Ledger.from_json(take_alerts(connection, watcher_id="next", term=SECOND).state)
-    assert [one.alert for one in after.incidents.values()] == [None]
+    assert [one.alert for one in after.tracker.incidents.values()] == [None]
 
 
 def test_the_keys_of_a_breaker_leave_no_gap(maintained):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import timedelta
 
 from django_pgjobs.monitoring.alerts.ledger import Ledger
@@ -20,7 +21,9 @@ def play(*phases):
         ongoing = {*muted, *(one.key for cause in problems for one in cause.consequences)}
         for _ in range(checks):
             ledger, now = Ledger.from_json(state), START + check * INTERVAL
-            alerts = ledger.note(problems, ongoing, now=now, interval=INTERVAL, database="default")
+            alerts = ledger.tracker.note(
+                problems, ongoing, now=now, interval=INTERVAL, database="default"
+            )
             sent += [(check, "end" if one.ended_at else "begin", one.text) for one in alerts]
             state, check = ledger.to_json(), check + 1
     return sent
@@ -86,7 +89,9 @@ def test_arguments_are_neither_sent_nor_stored():
     problem = Problem("a/ann", "ann", key="breaker:ann", message="ann", private=("ann",))
     ledger = Ledger()
 
-    alerts = ledger.note([problem], (), now=START, interval=INTERVAL, database="x", is_urgent=True)
+    alerts = ledger.tracker.note(
+        [problem], (), now=START, interval=INTERVAL, database="x", is_urgent=True
+    )
     ledger.add(alerts, ["email"], now=START)
 
     assert [alert.text for alert in alerts] == ["a/…"]
@@ -95,9 +100,46 @@ def test_arguments_are_neither_sent_nor_stored():
 
 def test_an_undelivered_alert_is_dropped_after_a_day():
     ledger = Ledger()
-    alerts = ledger.note([DEAD], (), now=START, interval=INTERVAL, database="x", is_urgent=True)
+    alerts = ledger.tracker.note(
+        [DEAD], (), now=START, interval=INTERVAL, database="x", is_urgent=True
+    )
     ledger.add(alerts, ["email"], now=START)
 
     ledger.add([], ["email"], now=START + timedelta(days=1))
 
     assert ledger.deliveries == []
+
+
+def test_the_stored_ledger_is_the_one_that_0_14_4_reads_and_writes():
+    at = START.isoformat()
+    alert = {
+        "id": "first", "kind": "dead_jobs", "text": "dead", "detail": "", "is_error": False,
+        "database": "x", "started_at": at, "ended_at": None, "escalated_at": None,
+    }  # fmt: skip
+    growth = {
+        "alerted_at": at, "active_at": at, "worse_at": None, "size": 1, "threshold": 10,
+        "earlier": None, "lost": 1, "total_lost": 1, "was_capped": False, "has_spread": False,
+        "spread_at": None,
+    }  # fmt: skip
+    incident = {
+        "started_at": at, "seen_at": at, "is_relapse": False, "alert": alert, "peak": 1,
+        "growth": growth, "symptoms": [], "sequels": [],
+    }  # fmt: skip
+    stored = {
+        "incidents": {"4755f30143856ed9": incident},
+        "recovered": {"0123456789abcdef": at},
+        "deliveries": [{"alert": alert, "channels": ["email"], "queued_at": at}],
+        "outage_id": "next",
+        "checked_at": at,
+        "unheard_at": at,
+        "unheard_channels": ["email"],
+    }
+
+    ledger = Ledger.from_json(json.dumps(stored | {"key_of_a_later_release": 1}))
+    alerts = ledger.tracker.note(
+        [DEAD], (), now=START, interval=INTERVAL, database="x", is_urgent=True
+    )
+
+    assert alerts == []
+    assert ledger.is_delivery_overdue(START + timedelta(hours=1), INTERVAL)
+    assert json.loads(ledger.to_json()) == stored

@@ -29,7 +29,7 @@ def alerts_within(seconds, connection, ledger=None, start=None):
     return [
         alert
         for at in range(0, seconds + 1, 10)
-        for alert in ledger.note(
+        for alert in ledger.tracker.note(
             problems, ongoing, now=start + at * SECOND, interval=10 * SECOND, database="default"
         )
     ]
