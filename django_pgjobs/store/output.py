@@ -108,8 +108,20 @@ def read_output(
 
 
 def search_output(
-    connection: Executor, ids: Iterable[int], texts: Iterable[str], patterns: Iterable[str] = ()
+    connection: Executor,
+    ids: Iterable[int],
+    texts: Iterable[str],
+    patterns: Iterable[str] = (),
+    *,
+    separators: str = "",
+    cores: Iterable[str] = (),
 ) -> list[int]:
-    """Return the jobs whose output has one of the texts, or matches one of the patterns."""
-    params = {"ids": [*ids], "texts": [*texts], "patterns": [*patterns]}
+    """Return the jobs whose output has one of the texts, patterns or cores."""
+    params = {
+        "ids": [*ids],
+        "texts": [*texts],
+        "patterns": [*patterns],
+        "separators": separators,
+        "cores": [*cores],
+    }
     return fetch_values(connection, "output/search_output", params)

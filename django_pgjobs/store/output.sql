@@ -96,9 +96,11 @@ ORDER BY job.reader, found.claim, found.number
 
 -- output/search_output: find the jobs whose output contains a text, ignoring case.
 --
--- ids       bigint[]
--- texts     text[]
--- patterns  text[]    regular expressions, for letters that upper() leaves alone in the C locale
+-- ids         bigint[]
+-- texts       text[]
+-- patterns    text[]    regular expressions, for letters that upper() leaves alone in the C locale
+-- separators  text      a regular expression
+-- cores       text[]    ILIKE patterns for the output without those separators
 --
 -- The text may be split between rows, so the rows are joined first. Sorting by section also rejoins the text
 -- of concurrent steps.
@@ -116,3 +118,4 @@ FROM (
 ) AS whole
 WHERE EXISTS (SELECT FROM unnest(%(texts)s::text[]) AS wanted WHERE strpos(whole.text, upper(wanted)) > 0)
     OR whole.text ~* ANY (%(patterns)s::text[])
+    OR regexp_replace(whole.text, %(separators)s::text, '', 'gi') ILIKE ANY (%(cores)s::text[])

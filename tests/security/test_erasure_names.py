@@ -92,3 +92,38 @@ def test_an_argument_matches_with_any_marks(declare):
 
     assert erase(Person(arguments={"name": PLAIN})).jobs == 1
     assert ActiveJob.objects.get().pk == other.id
+
+
+@pytest.mark.parametrize(
+    ("given", "stored", "is_doubtful"),
+    [
+        ("2025550143", "(202) 555\u20130143", True),
+        ("202-555-0143", 2025550143, True),
+        ("+1 202 555 0143", "202.555.0143", True),
+        ("030 1234567", "+49 (30) 123 45 67", True),
+        ("Ann ONeil", "Ann O&#x27;Neil", True),
+        ("Zoë VanDyke", "Zoë Van Dyke", True),
+        ("2025550143", "202-555-01439", False),
+        ("2025550143", "202, 555, 0143", False),
+        ("104217", "1042.17", False),
+        ("Ann ONeil", "Ann O'Neill", False),
+        ("annlee@example.com", "ann.lee@example.com", False),
+    ],
+)
+def test_other_separators_are_doubtful_in_texts_and_arguments(declare, given, stored, is_doubtful):
+    @declare
+    def call(context: JobContext, contact=None, customer=None):
+        if not (contact or customer):
+            context.write(str(stored))
+
+    jobs = [call.enqueue(stored), call.enqueue(customer={"contact": stored}), call.enqueue()]
+    run_jobs()
+    record(None, "pause queue", "email", reason=f"For {stored}.")
+
+    by_argument = erase(Person(arguments={"contact": given}))
+    by_text = erase(Person(text=given))
+
+    listed = [f"job {job.id}" for job in jobs if is_doubtful]
+    assert (by_argument.jobs, by_argument.uncertain) == (0, listed[:2])
+    assert (by_text.jobs, by_text.uncertain) == (0, listed)
+    assert len(by_text.uncertain_records) == is_doubtful

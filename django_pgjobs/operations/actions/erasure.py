@@ -128,8 +128,9 @@ class Erasure:
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
         uncertain: what was left alone because it may be someone else's, as in "job 7". It has the
-            text inside a longer one, has the value in an object's ``id`` or ``pk``, in a
-            cursor or under an unknown name, or descends from a tagged job through a unique one.
+            text inside a longer one, has the text or the value with other separators, has the
+            value in an object's ``id`` or ``pk``, in a cursor or under an unknown name, or
+            descends from a tagged job through a unique one.
         uncertain_records: the same for rows outside of jobs and schedules. Each is named by its
             table, and its id if it has one, as in "admin_audit_log 7". A key that an operator has
             configured is named by its limit or breaker, as in "a key of 'mailer'".

@@ -79,8 +79,8 @@ class ArgumentSearch:
             if definition and definition.payload_version > 1:
                 yield Q(job_name=name, payload_version__lt=definition.payload_version)
 
-    def find_in_any_spelling(self, rows: QuerySet[Any]) -> Iterator[Any]:
-        """Yield the ids of the rows that have one of the arguments by name, in plain text."""
+    def find_in_any_spelling(self, rows: QuerySet[Any], kind: str) -> Iterator[Subject]:
+        """Yield the subjects of this kind that have an argument by name, in plain text."""
         # The rows to read, and where in their payload the arguments are.
         sources = (
             (rows, F("payload")),
@@ -91,7 +91,11 @@ class ArgumentSearch:
             for candidates, arguments in sources:
                 values = candidates.annotate(_value=KeyTransform(name, arguments))
                 present = values.filter(_value__isnull=False).values_list("pk", "_value")
-                yield from (pk for pk, value in present if spellings.matches(value))
+                for pk, value in present:
+                    if spellings.matches(value):
+                        yield kind, pk
+                    elif spellings.resembles(value):
+                        self.doubtful.add((kind, pk))
 
     def read_argument_dicts(
         self, payload: Any, row: Any, subject: Subject

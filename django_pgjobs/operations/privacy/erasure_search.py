@@ -18,7 +18,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from django.db import models
-from django.db.models import Func, Q, Value
+from django.db.models import F, Func, Q, Value
 from django.db.models.functions import Cast
 from django.utils.module_loading import import_string
 
@@ -67,6 +67,7 @@ from .encrypted_values import (
     read_typed_results,
 )
 from .field_search import Verdict
+from .name_marks import SEPARATORS
 from .paging import page_keys, page_window
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
@@ -258,7 +259,7 @@ class Search:
             # The hook of a Celery task must still run: see erased_tasks.py.
             is_exact_match |= self._has_tag(SOURCE_TAGS) & ~Q(job_name=SETTLE)
         self._found.update((kind, pk) for pk in _ids(rows.filter(is_exact_match)))
-        self._found.update((kind, pk) for pk in self.arguments.find_in_any_spelling(rows))
+        self._found.update(self.arguments.find_in_any_spelling(rows, kind))
         if self.arguments or self.texts:
             self._search_in_python(rows, kind)
         if kind == "job":
@@ -336,7 +337,12 @@ class Search:
         pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
         longest_words = [words[0] for words in self.texts.words.values()]
         for job_id in search_output(
-            get_connection(), _ids(jobs), longest_words, self.texts.non_ascii_patterns
+            get_connection(),
+            _ids(jobs),
+            longest_words,
+            self.texts.non_ascii_patterns,
+            separators=SEPARATORS,
+            cores=self.texts.core_patterns,
         ):
             # Only an encrypted piece has a ``plain_length``.
             job_pieces = pieces.filter(job_id=job_id, plain_length=None)
@@ -449,6 +455,17 @@ def _with_mail_decoded(payload: Any, job_name: str) -> Any:
         raise UndecodablePayload("The email's content can't be decoded.") from error
 
 
+class _HasCore(Func):
+    """Whether a text matches one of the ILIKE patterns once its separators are removed."""
+
+    template = "(%(expressions)s::text[]))"
+    arg_joiner = " ILIKE ANY ("
+
+    def __init__(self, text: F, patterns: list[str]) -> None:
+        bare = Func(text, Value(SEPARATORS), Value(""), Value("gi"), function="regexp_replace")
+        super().__init__(bare, Value(patterns), output_field=models.BooleanField())
+
+
 def _may_contain(texts: Texts) -> Q:
     """Return the condition for candidates. ``Texts.search`` decides whether one really matches.
 
@@ -460,6 +477,8 @@ def _may_contain(texts: Texts) -> Q:
     )
     for pattern in texts.non_ascii_patterns:
         condition |= Q(_text__iregex=pattern)
+    if texts.core_patterns:
+        condition |= Q(_HasCore(F("_text"), texts.core_patterns))
     return condition
 
 

@@ -55,35 +55,33 @@ class FieldSearch:
 
     def judge_objects(self, objects: Any) -> Verdict:
         """Judge objects. A match only in ``id`` or ``pk`` is doubtful."""
-        matching, _differing = self._compare(objects)
-        return _verdict(matching, doubtful=set(_GENERIC_FIELDS))
+        return self._judge(objects, may_have_others=False)
 
     def judge_dicts(self, data: Any) -> Verdict:
         """Judge plain data. A match is also doubtful if the field has other people's values too.
 
         The rows of an import, for example, are not one person's job.
         """
-        matching, differing = self._compare(data)
-        return _verdict(matching, doubtful=differing.union(_GENERIC_FIELDS))
+        return self._judge(data, may_have_others=True)
 
-    def _compare(self, data: Any) -> tuple[set[str], set[str]]:
-        """Return the wanted names that occur with a wanted value, and those with another."""
+    def _judge(self, data: Any, *, may_have_others: bool) -> Verdict:
+        # The wanted names that occur with a wanted value, and those whose matches are doubtful.
         matching: set[str] = set()
-        differing: set[str] = set()
+        doubtful = set(_GENERIC_FIELDS)
+        has_similar = False
         for name, value in _read_fields(data):
             if name not in self._values_by_name or value is None or value == "":
                 continue
-            if any(self._has_value(wanted, value) for wanted in self._values_by_name[name]):
+            candidates = self._values_by_name[name]
+            if any(self._has_value(wanted, value) for wanted in candidates):
                 matching.add(name)
-            else:
-                differing.add(name)
-        return matching, differing
-
-
-def _verdict(matching: set[str], *, doubtful: set[str]) -> Verdict:
-    if matching - doubtful:
-        return Verdict.MATCH
-    return Verdict.DOUBTFUL if matching else Verdict.UNRELATED
+                continue
+            has_similar |= any(wanted.resembles(value) for wanted in candidates)
+            if may_have_others:
+                doubtful.add(name)
+        if matching - doubtful:
+            return Verdict.MATCH
+        return Verdict.DOUBTFUL if matching or has_similar else Verdict.UNRELATED
 
 
 def _read_fields(data: Any) -> Iterator[tuple[str, Any]]:

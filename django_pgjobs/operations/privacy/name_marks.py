@@ -3,12 +3,15 @@
 A phone types a curly apostrophe, a word processor turns a hyphen into a dash, and pasted text has
 no-break or doubled spaces. These are *marks*, and each has a *plain* form in ASCII. The *words* of
 a text are what stands between its marks. The patterns mean the same to Python and to PostgreSQL.
+
+People and programs also add and omit *separators*: marks, and punctuation as in a phone number or
+a file name. The *core* of a text is what all such ways to write it have in common.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 #: For each plain mark, the other characters that people type for it.
@@ -47,8 +50,23 @@ _PATTERNS: Final = {
 #: Any mark, tab or line break.
 _ANY_MARK: Final = rf"(?:{'|'.join(map(_mark_pattern, _VARIANTS))}|[\t\r\n]|\\{{1,4}}[trn])"
 
-#: What a URL or a file name has in place of a mark, which may be nothing.
-_URL_GAP: Final = rf"(?:\.|(?:{_ANY_MARK}|[+_]|%(?:25)?2[07bd]|%c2%(?:a0|b4)|%e2%80%9[0-489])*)"
+#: A separator other than a period, also as a URL escapes it.
+_SEPARATOR: Final = rf"{_ANY_MARK}|[+_/()]|%(?:25)?2[07-9bdf]|%c2%(?:a0|b4)|%e2%80%9[0-489]"
+
+#: Matches, ignoring case, what ``without_separators`` removes.
+SEPARATORS: Final = rf"(?:{_SEPARATOR}|\.)+"
+
+#: Any separators or none, but not the period that ends a sentence. Only Python reads this.
+_GAP: Final = rf"(?:{_SEPARATOR}|\.(?!(?<=[^\W\d]{{2}}\.)\s))*+"
+
+#: With other separators, a shorter number means something else, as 10.42 and 1042 do.
+_SHORTEST_NUMBER: Final = 7
+
+#: A number that starts with a country code or a zero, either of which may replace the other.
+_WITH_DIALING_PREFIX: Final = re.compile(r"\(?[+0][0-9 ./()-]+")
+
+#: How many of its last digits identify such a number.
+_LOCAL_DIGITS: Final = 8
 
 #: The edges of a word. An escape sequence before it may end in a letter.
 _WORD_START: Final = r"(?:(?<![^\W\d_])|(?<=%\d.)|(?<=\\.))"
@@ -74,14 +92,47 @@ def same_marks_pattern(plain: str, word_pattern: Callable[[str], str]) -> str:
     )
 
 
-def any_marks_pattern(plain: str) -> str:
-    """Return a pattern that also finds "Mary Ann", "Mary_Ann" and "MaryAnn" for "Mary-Ann".
+def without_separators(text: str) -> str:
+    """Return "2025550143" for "(202) 555-0143", and "AnnONeil" for "Ann O'Neil"."""
+    return re.sub(SEPARATORS, "", text, flags=re.I)
 
-    Numbers and addresses keep their kinds of marks, because others would mean something else.
-    """
-    if re.search("[0-9@]", re.sub(r"\\u[0-9a-f]{4}|%[89a-f][0-9a-f]", "", plain, flags=re.I)):
-        return same_marks_pattern(plain, re.escape)
-    words = [re.escape(word) for word in split_words(plain)]
-    with_marks = f"{_ANY_MARK}+".join(words)
-    # Without the edges, "Carolina" would have "Li Na".
-    return f"{with_marks}|{_WORD_START}{_URL_GAP.join(words)}{_WORD_END}"
+
+def find_core(plain: str) -> str:
+    """Return the core of a text with plain marks, or "" if its separators are essential."""
+    core = without_separators(plain)
+    if _WITH_DIALING_PREFIX.fullmatch(plain):
+        core = core.lstrip("0")[-_LOCAL_DIGITS:]
+    is_address = "@" in plain or "%40" in plain
+    return "" if is_address or (_has_digit(plain) and len(core) < _SHORTEST_NUMBER) else core
+
+
+def has_same_core(first: str, second: str) -> bool:
+    """Return whether two texts with plain marks may be one name or number, written differently."""
+    cores = find_core(first), find_core(second)
+    if not all(cores):
+        return False
+    if _WITH_DIALING_PREFIX.fullmatch(first) or _WITH_DIALING_PREFIX.fullmatch(second):
+        shorter, longer = sorted(cores, key=len)
+        return longer.endswith(shorter)
+    return cores[0] == cores[1]
+
+
+def any_marks_patterns(plain: str) -> Iterator[str]:
+    """Yield patterns that also find a text with other separators, the simplest first."""
+    if _has_digit(plain) or "@" in plain:
+        # In a short number or an address, another kind of mark would mean something else.
+        yield same_marks_pattern(plain, re.escape)
+    else:
+        yield f"{_ANY_MARK}+".join(map(re.escape, split_words(plain)))
+    if not (core := find_core(plain)):
+        return
+    # Without the edges, "Carolina" would have "Li Na". A country code may precede a number.
+    start = "" if core[0].isdigit() else _WORD_START
+    end = r"(?!\d)" if core[-1].isdigit() else _WORD_END
+    yield start + _GAP.join(map(re.escape, core)) + end
+
+
+def _has_digit(plain: str) -> bool:
+    """Return whether a text has a digit that isn't part of an escaped letter."""
+    unescaped = re.sub(r"\\u[0-9a-f]{4}|%[89a-f][0-9a-f]", "", plain, flags=re.I)
+    return re.search("[0-9]", unescaped) is not None

@@ -24,7 +24,7 @@ from ...exceptions import UndecodablePayload
 from ...utils.parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
 from ...utils.parsing.errors import clean_text
 from .blanks import has_empty_collection
-from .name_marks import with_plain_marks
+from .name_marks import find_core, has_same_core, with_plain_marks
 
 _HEX: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}"
 _UUID: Final = re.compile(rf"(?<![0-9a-z])(?:{_HEX})(?![0-9a-z])", re.I)
@@ -52,6 +52,8 @@ class Spellings:
             # Leave this value to ``matches``. The search passes ``stored`` to PostgreSQL's
             # containment operator, and every list contains the empty one.
             self.stored = []
+        text = with_plain_marks(str(value)).strip() if isinstance(value, str | int) else ""
+        self._text_with_core = text if find_core(text) else None
         self._keys = {_comparison_key(value), _comparison_key(str(value))}
         if isinstance(value, str):
             self._keys.update(map(_comparison_key, _interpret(value)))
@@ -71,6 +73,12 @@ class Spellings:
             return _comparison_key(value) in self._keys
         except (RecursionError, TypeError, ValueError):
             return False
+
+    def resembles(self, value: Any) -> bool:
+        """Return whether an argument that doesn't match may be this one with other separators."""
+        if self._text_with_core is None or not isinstance(value, str | int):
+            return False
+        return has_same_core(self._text_with_core, with_plain_marks(str(value)).strip())
 
 
 def spell_uuids(text: str) -> set[str]:

@@ -151,8 +151,12 @@ class TaskSearch:
         for part in parts:
             for parameter, argument in _read_arguments(part):
                 for name, spellings in self.arguments:
-                    if parameter in (name, None) and spellings.is_spelled_by(argument):
+                    if parameter not in (name, None):
+                        continue
+                    if spellings.is_spelled_by(argument):
                         matching.add(parameter)
+                    elif spellings.resembles(argument):
+                        self.doubtful.add(subject)
         if matching == {None}:
             self.doubtful.add(subject)
             return False

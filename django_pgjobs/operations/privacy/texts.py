@@ -6,7 +6,8 @@ apostrophes, hyphens and spaces were typed. There are three outcomes:
 
 - A *match* is erased: "Ann Lee" in "Dear Ann Lee,".
 - A text inside a longer one is *doubtful*, and is reported but left alone: "Ann Lee" in
-  "Ann Lee-Smith". So is a name whose words are joined otherwise, as in "Ann-Lee" or "Ann+Lee".
+  "Ann Lee-Smith". So is a name or a long number with other separators, as in "Ann+Lee" or
+  "202-555-0143" for 2025550143.
 - It isn't even reported if the longer text is plainly something else: 1234 in 51234, or
   "ann@example.com" if a whole value is "mary.ann@example.com".
 
@@ -31,7 +32,14 @@ from uuid import UUID
 
 from ...arguments.payloads import encode
 from ...schema.job_data import FIELD_NAME
-from .name_marks import any_marks_pattern, same_marks_pattern, split_words, with_plain_marks
+from .name_marks import (
+    any_marks_patterns,
+    find_core,
+    same_marks_pattern,
+    split_words,
+    with_plain_marks,
+    without_separators,
+)
 from .spellings import locate_uuids, spell_uuids
 from .task_formats import walk
 
@@ -108,6 +116,8 @@ class Texts:
         words: for each spelling, the words that such a value must contain, the longest first.
         non_ascii_patterns: a pattern without boundaries for each spelling that isn't ASCII,
             because the server may not know the cases of its letters.
+        core_patterns: for ILIKE, the cores that a doubtful value may have instead of the words,
+            once its separators are removed.
         matches: the texts that each subject has.
     """
 
@@ -116,6 +126,7 @@ class Texts:
         self.words: dict[str, list[str]] = {}
         self.matches = defaultdict[Subject, set[str]](set)
         self._texts_by_spelling = defaultdict[str, set[str]](set)
+        self._cores: dict[str, str] = {}
         # Each longer address that contains a searched one, with the subjects that have it.
         self._longer_addresses = defaultdict[str, set[Subject]](set)
         self._doubtful: set[Subject] = set()
@@ -132,6 +143,10 @@ class Texts:
                 self.patterns[spelling] = start + pattern + end
                 self.words[spelling] = sorted(split_words(spelling), key=len, reverse=True)
                 self._texts_by_spelling[spelling].add(text)
+                self._cores[spelling] = find_core(spelling.upper())
+        self.core_patterns = sorted(
+            {pattern for spelling in self.patterns for pattern in _like_patterns(spelling)}
+        )
         self.non_ascii_patterns = [
             ".*".join(map(_any_case_pattern, split_words(spelling)))
             for spelling in self.patterns
@@ -174,12 +189,18 @@ class Texts:
     def find_contained_spellings(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
+        bare = without_separators(folded)
         return [
             spelling
             for spelling, words in self.words.items()
             # The first condition only saves time.
-            if words[0].upper() in folded
-            and re.search(any_marks_pattern(spelling.upper()), folded, re.I)
+            if (
+                all(word.upper() in folded for word in words)
+                or ((core := self._cores[spelling]) and core in bare)
+            )
+            and any(
+                re.search(regex, folded, re.I) for regex in any_marks_patterns(spelling.upper())
+            )
         ]
 
     def find_doubtful(self) -> set[Subject]:
@@ -199,6 +220,13 @@ class Texts:
             added_part = longer.replace(address, "")
             if longer == value and _OTHER_PERSONS_PART.fullmatch(added_part):
                 self._addresses_of_others.add(longer)
+
+
+def _like_patterns(spelling: str) -> set[str]:
+    """Return patterns for a spelling's core, in the cases that the C locale can't compare."""
+    cases = [] if spelling.isascii() else [spelling.lower(), spelling.upper(), spelling.title()]
+    cores = filter(None, map(find_core, [spelling, *cases]))
+    return {"%" + re.sub(r"[\\%]", r"\\\g<0>", core) + "%" for core in cores}
 
 
 def _any_case_pattern(text: str) -> str:
