@@ -21,7 +21,7 @@ from django.utils.functional import LazyObject, Promise
 from django.utils.safestring import SafeData, SafeString
 
 from ..schema.job_meta import SAFE_TEXT
-from .codec import TYPED, from_json, split_tag, to_json
+from .codec import TYPED, Typed, from_json, split_tag, to_json
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 #: The tags that stand in for an argument's content.
@@ -29,6 +29,8 @@ _OPAQUE_TAGS: Final = ("$encrypted", "$file")
 
 #: The note of a result that has the positions of its safe text. See typed_results.py.
 SAFE_NOTE: Final = "@safe"
+#: The same for a result whose objects have to be rebuilt.
+SAFE_BESIDE_NOTE: Final = "@safe_beside"
 
 Marks = dict[str, list[Any]]
 
@@ -50,7 +52,7 @@ def may_have_safe_text(values: Collection[Any]) -> bool:
 
 
 def find_safe_text(value: Any) -> list[int]:
-    """Return the positions of the safe text in a value, which must be plain data."""
+    """Return the positions of the safe text in a value: plain data, or ``Typed``."""
     # The encoded form has the value's own string objects.
     strings = _list_strings(to_json(value, ("value",)))
     return [position for position, text in enumerate(strings) if isinstance(text, SafeData)]
@@ -66,15 +68,33 @@ def with_safe_text(value: Any, positions: Iterable[int]) -> Any:
     return from_json(box[0])
 
 
+def data_with_safe_text(data: Any, value: Any) -> Any:
+    """Return the data of a value with objects, with the safe text that is beside those objects.
+
+    An object is rebuilt by its class, which decides the types of its fields.
+    """
+    if not may_have_safe_text([value]):
+        return data
+    if isinstance(value, dict) and isinstance(data, dict):
+        return {key: data_with_safe_text(part, value.get(key)) for key, part in data.items()}
+    if isinstance(value, list | tuple) and type(data) in {list, tuple} and len(data) == len(value):
+        return type(data)(map(data_with_safe_text, data, value))
+    return value if value == data else data
+
+
 def mark_arguments(arguments: Mapping[str, Any], plaintext: str, payload: str) -> Marks:
     """Return the marks of arguments that were encoded as ``plaintext``, stored as ``payload``."""
     encoded = json.loads(plaintext)
     stored = json.loads(payload)
     marks = {}
-    for name, value in arguments.items():
-        # An object is rebuilt by its class, which decides the types of its fields.
-        is_object = split_tag(encoded[name])[0] == TYPED
-        if not is_object and may_have_safe_text([value]) and (positions := find_safe_text(value)):
+    for name, argument in arguments.items():
+        if not may_have_safe_text([argument]):
+            continue
+        value = argument
+        if split_tag(encoded[name])[0] == TYPED:
+            typed = from_json(encoded[name])
+            value = Typed(data_with_safe_text(typed.data, argument), typed.notes)
+        if positions := find_safe_text(value):
             marks[name] = [positions, _digest(stored[name], positions)]
     return marks
 

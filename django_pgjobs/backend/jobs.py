@@ -41,7 +41,7 @@ from .backport import send_signal
 from .context import PgJobsTaskContext
 from .logs import logged_as_cancelled, logged_with_mask
 from .options import resolve_options
-from .results import as_json, find_result, running_result
+from .results import as_json_argument, find_result, running_result
 from .tasks import job_name_for_task
 
 logger = logging.getLogger("django_pgjobs.backend")
@@ -194,7 +194,7 @@ def _record_return_value(context: JobContext, value: Any) -> Any:
     """
     raise_if_outcome(value)
     try:
-        value = as_json(value)
+        value = as_json_argument(value)
         encode_result(value, max_bytes=get_settings().max_payload_bytes)
     except Exception as error:
         # The work is done, so a return value that can't be stored must not cause a retry.

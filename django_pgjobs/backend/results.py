@@ -18,14 +18,14 @@ from ..adapters.compat import (
     TaskResultStatus,
     normalize_json,
 )
-from ..arguments.payloads import is_erased
-from ..arguments.safe_text import may_have_safe_text
+from ..arguments.payloads import allowing_nul, is_erased
+from ..arguments.safe_text import may_have_safe_text, with_safe_text
 from ..definitions.privacy.encryption import arguments_with_safe_text
 from ..handler.context import JobContext, claimed_meta
 from ..handler.errors import class_path
 from ..handler.results import decode_result
 from ..outcomes import Cancel
-from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER
+from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER, SAFE_RESULT
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
 from .tasks import copy_task, find_task
@@ -51,13 +51,11 @@ _REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 _NO_FAILURE: Final = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 
 
-def as_json(value: Any) -> Any:
-    """Return a value after a round trip through JSON. Raises TypeError if it has no JSON form."""
-    return json.loads(json.dumps(normalize_json(value)))
-
-
 def as_json_argument(value: Any) -> Any:
-    """Like ``as_json``, but safe text stays safe, as it does on Django's own backends."""
+    """Return a value after a round trip through JSON. Raises TypeError if it has no JSON form.
+
+    Safe text stays safe, as it does on Django's own backends.
+    """
     return _round_trip(normalize_json(value))
 
 
@@ -163,6 +161,9 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
     )
     if status == TaskResultStatus.SUCCESSFUL:
         value = decode_result(job.id, getattr(job, "result", None))
+        if positions := (job.meta or {}).get(SAFE_RESULT):
+            with allowing_nul():
+                value = with_safe_text(value, positions)
         object.__setattr__(result, "_return_value", value)
     return result
 

@@ -15,8 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ..adapters.pickles import pickled_from, unpickled_with_defaults
+from ..arguments.codec import Typed
 from ..arguments.payloads import allowing_nul, decode_stored, not_stored_reason
-from ..arguments.safe_text import SAFE_NOTE, with_safe_text
+from ..arguments.safe_text import SAFE_BESIDE_NOTE, SAFE_NOTE, with_safe_text
 from ..conf import get_connection
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload, ResultNotStored
@@ -80,6 +81,9 @@ def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
     if positions := typed.notes.get(SAFE_NOTE):
         with allowing_nul():
             return with_safe_text(typed.data, positions)
+    if positions := typed.notes.pop(SAFE_BESIDE_NOTE, None):
+        with allowing_nul():
+            typed = Typed(with_safe_text(Typed(typed.data), positions).data, typed.notes)
     if (definition := registry.find(job_name)) is None:
         return typed.data
     try:

@@ -48,9 +48,16 @@ from ..arguments.payloads import (
     decode_value,
     encode,
     encode_result,
+    encode_value,
     wrap_if_needed,
 )
-from ..arguments.safe_text import SAFE_NOTE, find_safe_text, may_have_safe_text
+from ..arguments.safe_text import (
+    SAFE_BESIDE_NOTE,
+    SAFE_NOTE,
+    data_with_safe_text,
+    find_safe_text,
+    may_have_safe_text,
+)
 from ..arguments.signatures import parameter_annotation, read_signature
 from ..conf import get_settings
 from ..exceptions import InvalidPayload, PayloadTooLarge
@@ -74,6 +81,17 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
     return wrap_if_needed(_encode_plain_or_typed(handler, result))
 
 
+def encode_task_result(result: Any) -> tuple[str, list[int]]:
+    """Like ``encode_returned`` for a Django task. Also return the positions of its safe text.
+
+    They go in the job's meta, because 0.14.4 would take a note for a part of the return value.
+    """
+    text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+    with allowing_nul():
+        positions = find_safe_text(result) if may_have_safe_text([result]) else []
+    return wrap_if_needed(text), positions
+
+
 def _encode_plain_or_typed(handler: Handler | None, result: Any) -> str:
     max_bytes = get_settings().max_payload_bytes
     try:
@@ -89,8 +107,19 @@ def _encode_plain_or_typed(handler: Handler | None, result: Any) -> str:
             raise
     # A result near the size limit is better stored without its field names than not at all.
     with suppress(PayloadTooLarge), allowing_nul():
-        return _encode_typed(add_fields_note(receiver, _NAME, result, typed), max_bytes)
+        noted = add_fields_note(receiver, _NAME, result, _add_safe_note(result, typed))
+        return _encode_typed(noted, max_bytes)
     return _encode_typed(typed, max_bytes)
+
+
+def _add_safe_note(result: Any, typed: Typed) -> Typed:
+    """Note the positions of the safe text that is beside a result's objects."""
+    if not may_have_safe_text([result]):
+        return typed
+    # Start from a copy in which no text is safe.
+    data = decode_value(encode_value(Typed(typed.data), _NAME)).data
+    positions = find_safe_text(Typed(data_with_safe_text(data, result)))
+    return Typed(typed.data, typed.notes | {SAFE_BESIDE_NOTE: positions}) if positions else typed
 
 
 def _encode_plain(handler: Handler | None, result: Any, max_bytes: int) -> str:

@@ -28,6 +28,8 @@ TENANT_KEY: Final = "tenant_key"
 KEY_ORDER: Final = "key_order"
 #: Which strings in ``payload`` are safe HTML, as from ``format_html()``.
 SAFE_TEXT: Final = "safe_text"
+#: Which strings in the ``result`` of a ``django.tasks`` task are safe HTML.
+SAFE_RESULT: Final = "safe_result"
 #: Its ``uid``, if that can't be derived from its row.
 UID: Final = "uid"
 #: The batch that it joined after its enqueue.

@@ -121,6 +121,41 @@ def test_a_task_gets_the_safe_text_that_it_gets_from_django(request, is_encrypte
     assert types_in(escape.get_result(result.id).args[0]) == types_in([SAFE, PLAIN])
 
 
+@task
+def render(is_nested):
+    return {"longest": SAFE, "z": [PLAIN, "\x00", SAFE]} if is_nested else SAFE
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_tasks_return_value_stays_safe_and_is_stored_plain(request, is_encrypted):
+    if is_encrypted:
+        request.getfixturevalue("_encrypted")
+    alone, nested = render.enqueue(False), render.enqueue(True)
+    run_jobs()
+
+    assert types_in(render.get_result(alone.id).return_value) == types_in(SAFE)
+    read = render.get_result(nested.id).return_value
+    assert types_in([read["longest"], read["z"]]) == types_in([SAFE, [PLAIN, "\x00", SAFE]])
+    assert is_encrypted or CompletedJob.objects.get(pk=alone.id).result == PLAIN
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_text_beside_an_object_stays_safe(declare, seen, request, is_encrypted):
+    if is_encrypted:
+        request.getfixturevalue("_encrypted")
+
+    @declare
+    def post(parts: dict[str, Notice | list[str]]) -> tuple[str, Notice, str]:
+        seen.extend([parts["notice"].text, *parts["lines"]])
+        return PLAIN, Notice(SAFE), SAFE
+
+    handle = post.enqueue({"notice": Notice(SAFE), "lines": [PLAIN, SAFE]})
+    run_jobs()
+
+    first, notice, last = get_job(handle.id).result
+    assert types_in(seen) == types_in([first, notice.text, last]) == types_in([PLAIN, PLAIN, SAFE])
+
+
 def test_an_argument_in_a_file_stays_safe(notify, seen, settings):
     memory = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
     settings.STORAGES = {**settings.STORAGES, "jobs": memory}

@@ -26,7 +26,8 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
-from ....arguments.payloads import encode_not_stored
+from ....arguments.payloads import encode, encode_not_stored
+from ....definitions.django_tasks import DjangoTaskDefinition
 from ....definitions.pools import CHILD_POOLS
 from ....definitions.privacy.removal import clean_arguments
 from ....handler.chunks import ChunkedJob, Completion
@@ -38,8 +39,9 @@ from ....handler.context import (
 )
 from ....handler.encryption import RESULT
 from ....handler.errors import error_message_text
-from ....handler.typed_results import encode_returned
+from ....handler.typed_results import encode_returned, encode_task_result
 from ....outcomes import Retry
+from ....schema.job_meta import SAFE_RESULT
 from ....states import FAILURES, Outcome
 from ....store.finish import AttemptOutcome, Success, UnsuccessfulEnding
 from ...attempts import Attempt, Phase
@@ -143,10 +145,10 @@ def build_success(attempt: Attempt, result: Any) -> Success:
     # Finished work counts even if the job was cancelled meanwhile.
     outcome.overrides_cancellation = _has_run_to_end(attempt)
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
+    outcome.cleaned_arguments = clean_arguments(job.payload, job.meta, attempt.definition)
     try:
         if result is not None:
-            handler = attempt.definition.function if attempt.definition else None
-            text = encode_returned(handler, result)
+            text = _encode_result(attempt, result, outcome)
             if encrypts_values(attempt.context):
                 # Encrypt the result.
                 text = RESULT.dumps(job.id, json.loads(text))
@@ -159,8 +161,20 @@ def build_success(attempt: Attempt, result: Any) -> Success:
         # In place of the result, store a note on why it is missing.
         outcome.result = encode_not_stored(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
-    outcome.cleaned_arguments = clean_arguments(job.payload, job.meta, attempt.definition)
     return outcome
+
+
+def _encode_result(attempt: Attempt, result: Any, outcome: Success) -> str:
+    """Encode a result, and add to ``outcome`` what the job's meta has to say about it."""
+    definition = attempt.definition
+    if not isinstance(definition, DjangoTaskDefinition):
+        return encode_returned(definition.function if definition else None, result)
+    text, positions = encode_task_result(result)
+    if positions:
+        entries = json.loads(outcome.cleaned_arguments or "{}")
+        entries.setdefault("meta", {})[SAFE_RESULT] = positions
+        outcome.cleaned_arguments = encode(entries)
+    return text
 
 
 def _has_run_to_end(attempt: Attempt) -> bool:
