@@ -110,6 +110,8 @@ def test_a_secret_is_found_by_its_name_at_any_depth(make, build):
     ("build", "secret"),
     [
         (lambda text: {"api_keys": [text]}, SECRET),
+        (lambda text: {"api_keys": {"stripe": text}}, SECRET),
+        (lambda text: {"passwords": {"$intkeys": {"7": text}}}, SECRET),
         (lambda text: {"password_confirm": text}, SECRET),
         (lambda text: {"passwordConfirmation": text}, SECRET),
         (lambda text: {"pwd": text}, SECRET),
@@ -118,7 +120,10 @@ def test_a_secret_is_found_by_its_name_at_any_depth(make, build):
         (lambda text: {"headers": {"authorization": text}}, "Basic YW5uOmh1bnRlcjI="),
         (lambda text: {"headers": [["Authorization", text]]}, "Bearer abcdef123456"),
     ],
-    ids=["plural", "confirm", "confirmation", "pwd", "prefix", "bearer", "basic", "pairs"],
+    ids=[
+        *("plural", "by name", "by id", "confirm", "confirmation"),
+        *("pwd", "prefix", "bearer", "basic", "pairs"),
+    ],
 )
 def test_each_kind_of_secret_is_found_alone_in_arguments_and_in_meta(build, secret):
     text = json.dumps(build(secret))
@@ -184,6 +189,10 @@ def test_ids_and_values_that_are_not_text_stay_and_can_be_cloned(make, calls):
         "bonds": ["Bearer certificates", "sk_live_stream", "sk-live-stream-bratislava-2026"],
         "env": {"PWD": "/srv/shop"},
         "secrets": ["stripe"],
+        "secret": {"name": "stripe"},
+        "api_keys": [{"id": "k1", "label": "CI"}],
+        "access_keys": {"k1": {"label": "CI"}, "k2": uuid4()},
+        "private_keys": uuid4(),
         "password_reset_url": "/reset/",
         "key": "7",
         "is_secret": True,

@@ -15,7 +15,7 @@ import re
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from ...arguments.codec import ARRAY_TAGS, NOTED, TYPED, split_tag
+from ...arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TYPED, split_tag
 from ...arguments.payloads import encode
 from ...arguments.task_arguments import ARGS
 from ...conf import get_settings
@@ -71,7 +71,7 @@ _CREDENTIAL: Final = re.compile(
 _AUTHORIZATION: Final = "authorization"
 
 #: The tags whose content is part of the value that has the name.
-_CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, TYPED, NOTED})
+_CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, INT_KEYS, TYPED, NOTED})
 
 
 def clean_arguments(
@@ -147,9 +147,15 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
     if tag in _CONTAINER_TAGS:
         return {tag: _clean(content, name, redacted)}
     if isinstance(value, dict):
-        return {key: _clean(part, key, redacted) for key, part in value.items()}
+        # The keys of ``api_keys={"stripe": …}`` only say which secret each text is.
+        is_plural = tag is None and name.lower().endswith("s") and _is_secret(name, redacted)
+        return {
+            key: _clean(part, name if is_plural and isinstance(part, str) else key, redacted)
+            for key, part in value.items()
+        }
     if isinstance(value, list):
-        return [_clean(part, name, redacted) for part in value]
+        # A dict in a list is a record, such as an API key's id and label.
+        return [_clean(part, "" if _is_record(part) else name, redacted) for part in value]
     if not isinstance(value, str) or value == "":
         return value
     # A shell's PWD is its working directory.
@@ -162,6 +168,10 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
     ):
         return REMOVED
     return _URL_WITH_PASSWORD.sub(rf"\1{REMOVED}@", value)
+
+
+def _is_record(value: Any) -> bool:
+    return isinstance(value, dict) and split_tag(value)[0] not in ARRAY_TAGS
 
 
 def _clean_positional(args: Any, parameters: Sequence[str], redacted: Collection[str]) -> Any:
