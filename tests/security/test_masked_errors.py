@@ -12,7 +12,7 @@ from urllib.parse import quote, quote_plus
 import pytest
 from django.contrib.auth.models import Group
 
-from django_pgjobs import Cancel, JobContext
+from django_pgjobs import Cancel, JobContext, signals
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.handler.error_masks import ErrorMask
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
@@ -144,6 +144,37 @@ def test_an_argument_in_a_file_is_masked(declare, written, settings):
     assert IBAN not in written()
     assert "$file" in CompletedJob.objects.get().payload["accounts"]
     assert "[accounts]" in handle.error
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_errors_of_a_backoff_function_and_of_receivers_are_masked(declare, written, is_async):
+    def pay(iban, order):
+        raise LookupError(iban)
+
+    async def apay(iban, order):
+        pay(iban, order)
+
+    errors = []
+
+    def receiver(context, error=None, **named):
+        errors.append(error)
+        raise ValueError(f"No {context.arguments['iban']} for {context.arguments['order']}")
+
+    declare(encrypt=["iban"], backoff=lambda attempt, error: int(str(error)))(
+        apay if is_async else pay
+    ).enqueue(IBAN, "order-7")
+    for signal in (signals.job_started, signals.job_failed):
+        signal.connect(receiver)
+    try:
+        text = written()
+    finally:
+        for signal in (signals.job_started, signals.job_failed):
+            signal.disconnect(receiver)
+
+    assert IBAN not in text
+    assert "base 10: '[iban]'" in text
+    assert text.count("ValueError: No [iban] for order-7") == 2
+    assert errors[1].args == (IBAN,)
 
 
 def test_djangos_log_line_for_a_task_is_masked(written, settings, caplog):

@@ -78,6 +78,7 @@ from .outcomes.end_attempt import (
     send_signals,
 )
 from .outcomes.failures import classify, requeue_for_newer_code
+from .outcomes.masking import masking_logs
 from .outcomes.reporting import asend, send, sentry_scope
 from .outcomes.system_exit import is_success, track_rollbacks
 from .starts import begin_attempt, list_starts_to_record, record_starts
@@ -252,7 +253,8 @@ class Execution(_BaseExecution):
                 clean_connections()
         if signals.job_started.receivers:
             for attempt in ready:
-                send(signals.job_started, definition, context=attempt.context)
+                with masking_logs(attempt):
+                    send(signals.job_started, definition, context=attempt.context)
         return ready
 
     def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
@@ -347,7 +349,8 @@ class AsyncExecution(_BaseExecution):
             await sync_to_async(record_starts)(starting)
         if signals.job_started.receivers:
             for attempt in ready:
-                await asend(signals.job_started, definition, context=attempt.context)
+                with masking_logs(attempt):
+                    await asend(signals.job_started, definition, context=attempt.context)
         return ready
 
     async def _call(self, definition: JobDefinition, ready: Chunk) -> Any:

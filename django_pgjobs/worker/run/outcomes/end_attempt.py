@@ -48,7 +48,7 @@ from ...attempts import Attempt, Phase
 from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
 from .failures import classify, requeued
-from .masking import mask_ending, mask_message
+from .masking import mask_ending, mask_message, masking_logs
 from .repeated_mail import with_queued_mail
 from .reporting import asend, log, prepare_report, send
 
@@ -288,14 +288,15 @@ def send_signals(attempts: Sequence[Attempt]) -> None:
     """Send ``job_finished`` and ``job_failed``, unless another thread has. Never raises."""
     for attempt in attempts:
         for signal, arguments in attempt.take_signals():
-            send(signal, attempt.definition, **arguments)
+            with masking_logs(attempt):
+                send(signal, attempt.definition, **arguments)
 
 
 async def asend_signals(attempts: Sequence[Attempt]) -> None:
     """Like ``send_signals``, in an event loop. Ignores cancellation: the outcomes are decided."""
     for attempt in attempts:
         for signal, arguments in attempt.take_signals():
-            with suppress(asyncio.CancelledError):
+            with suppress(asyncio.CancelledError), masking_logs(attempt):
                 await asend(signal, attempt.definition, **arguments)
 
 

@@ -66,6 +66,7 @@ from ....store.migrations import find_missing_migration
 from ...attempts import Attempt
 from .chunk_failures import isolate_failure
 from .default_timeouts import limit_default_timeouts
+from .masking import masking_logs
 from .reporting import log
 from .step_failures import add_handler_frames
 from .uncounted_attempts import may_repeat, uncounted_after_shutdown, uncounted_if_outage
@@ -375,7 +376,8 @@ def _retry_delay(
 ) -> timedelta | None:
     if isinstance(error, Retry) and error.delay is not None:
         return _checked_delay(error.delay)
-    return chosen_delay(definition.backoff, attempt.context.attempt, error)
+    with masking_logs(attempt):
+        return chosen_delay(definition.backoff, attempt.context.attempt, error)
 
 
 def _checked_delay(delay: timedelta) -> timedelta:
