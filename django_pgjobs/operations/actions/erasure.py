@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from django.db import transaction
+from django.db.models import Q
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...arguments.attributes import ADDED_FIELD
@@ -39,6 +40,7 @@ from ..access.audit import record
 from ..access.tenants import tenant_scope
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from ..privacy.admin_log import erase_names
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
@@ -136,7 +138,8 @@ class Erasure:
             configured is named by its limit or breaker, as in "a key of 'mailer'".
         kept_files: argument files of erased jobs that another installation may have written, as
             in a copy of the database. If they are this one's, erase again with ``all_files``.
-        unreached: the archived partitions and the Celery result backend that weren't searched.
+        unreached: what wasn't searched: archived partitions, a Celery result backend, or Django's
+            admin log if this process may not change it.
         tenant_keys: the number of other jobs that lost only their tenant's key, which is the text.
         skipped_values: the person's values that are blank and selected nothing, as in "tag",
             "argument phone" or "text".
@@ -215,7 +218,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     erasure.uncertain = search.find_doubtful([*ids, *erasure.running])
     erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
     erasure.uncertain_records += keys.doubtful
-    erasure.unreached = list_unsearched_places()
+    erasure.unreached += list_unsearched_places()
     return erasure
 
 
@@ -246,6 +249,7 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
     patterns = [*search.texts.patterns.values()] if tenants is None else []
     erasure.entries += sum(erase_text(connection, pattern) for pattern in patterns)
     if patterns:
+        erasure.entries += erase_names(search.select_admin_entries, erasure.unreached)
         if may_override_keys(connection):
             for pattern in patterns:
                 erase_overrides(connection, pattern)
@@ -378,4 +382,7 @@ def delete_schedules(ids: list[int], erasure: Erasure) -> None:
     rows = CronSchedule.objects.filter(pk__in=ids)
     declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}
     erasure.declared = list(declared.values())
+    if deleted := [str(pk) for pk in ids if pk not in declared]:
+        about_them = Q(content_type__model=CronSchedule._meta.model_name, object_id__in=deleted)
+        erase_names(lambda entries: entries.filter(about_them), erasure.unreached)
     erasure.schedules, _ = rows.exclude(pk__in=declared).delete()

@@ -168,6 +168,16 @@ class Search:
             if subject in self.texts.matches:
                 yield row
 
+    def select_admin_entries(self, entries: models.QuerySet[Any]) -> models.QuerySet[Any]:
+        """Return the entries of Django's admin log whose object's name has one of the texts."""
+        matching = []
+        for pk, name in entries.values_list("pk", "object_repr"):
+            subject = (_RECORD, (f"{entries.model._meta.db_table} {pk}", 0))
+            self.texts.search([name], subject)
+            if subject in self.texts.matches:
+                matching.append(pk)
+        return entries.filter(pk__in=matching)
+
     def find_unfinished(self) -> list[Any]:
         """Return the ids of the person's unfinished jobs. ``find_all`` may add some."""
         self._scan(ActiveJob)
