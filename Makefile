@@ -105,7 +105,7 @@ integration: $(READY) ## test with other software: make integration NAME=s3; wit
 	@$(RUN_SUITE)
 
 ### Generated files
-.PHONY: reference messages grants plans
+.PHONY: reference messages grants schema
 
 reference: $(READY) ## generate the API, schema, settings and signals pages from the source
 	$(BIN)/python -m tools.reference
@@ -116,8 +116,8 @@ messages: $(READY) ## update the translation catalogs
 grants: $(READY) ## derive the privileges of database roles from the statements
 	$(BIN)/python tools/grants.py
 
-plans: $(READY) ## write the migration for the database functions that have changed
-	$(BIN)/python -m tools.plans
+schema: $(READY) ## write the generated parts of the unreleased migrations
+	$(BIN)/python -m tools.schema
 
 ### Other
 .PHONY: demo bench matrix audit sbom clean help
