@@ -21,5 +21,5 @@ def end_run(folder: Path, *, has_passed: bool) -> int:
     if has_passed:
         shutil.rmtree(folder)
         return 0
-    print(f"FAILED. The logs and the ledger are in {folder}.")
+    print(f"FAILED. The files of the run are in {folder}.")
     return 1

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Self
 
 import django
 import psycopg
+from django.conf import settings
 from django.core.management import call_command
 
 from tests import ledger
@@ -21,6 +22,9 @@ from tests.rig.forks import Forked
 from tests.rig.processes import PATIENCE, ROOT, Process
 from tools.postgres import PostgresServer, Setting
 from tools.postgres_binaries import DEFAULT_VERSION
+
+#: Seconds for a command to end. On a busy machine, a migration can take longer than a minute.
+RUN_PATIENCE = 5 * PATIENCE
 
 
 @dataclass
@@ -36,7 +40,7 @@ class Site:
         started: every process so far.
     """
 
-    #: Seconds for a command to start, or to run to its end.
+    #: Seconds for a command to start.
     patience: ClassVar[float] = PATIENCE
 
     folder: Path
@@ -123,7 +127,7 @@ class Site:
     def run(self, *command: str, status: int = 0, **options: Any) -> str:
         """Run a command to its end, check its exit code, and return its output."""
         process = self.start(*command, **options)
-        assert process.wait(self.patience) == status, process.output()
+        assert process.wait(RUN_PATIENCE) == status, process.output()
         return process.output()
 
     def drive(self, module: str, *arguments: str) -> None:
@@ -138,9 +142,10 @@ class Site:
             driver.kill_group()
         assert driver.poll() == 0, driver.output()[-5000:]
 
-    def set_up_django(self) -> None:
-        """Set up Django in this process with the site's settings, and migrate."""
+    def set_up_django(self, **database: Any) -> None:
+        """Set up Django in this process, with these other database settings, and migrate."""
         os.environ.update(self.environment, DATABASE_URL=self.database_url)
+        settings.DATABASES["default"].update(database)
         django.setup()
         call_command("migrate", verbosity=0)
 
@@ -160,11 +165,11 @@ class Site:
                 process.kill()
 
 
-def own_server(**settings: Setting) -> AbstractContextManager[PostgresServer]:
+def own_server(**parameters: Setting) -> AbstractContextManager[PostgresServer]:
     """Run a PostgreSQL server whose data survives its own crash, but not the machine's."""
     version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
-    settings = {"fsync": False, "full_page_writes": False, **settings}
-    return PostgresServer.ephemeral(version=version, settings=settings)
+    parameters = {"fsync": False, "full_page_writes": False, **parameters}
+    return PostgresServer.ephemeral(version=version, settings=parameters)
 
 
 @contextmanager
