@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import signal
 import sys
-import tempfile
 from bisect import insort
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from tests.chaos.faults import failover, schedule
 from tests.chaos.run import run_chaos, run_kills
 from tests.chaos.steps import run_step_kills
+from tests.rig.runs import begin_run
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -41,9 +39,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.show:
         print(*faults, sep="\n")
         return 0
-    # Exit through the cleanup that stops the child processes.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-chaos-"))
+    folder = begin_run("chaos")
     if options.kill and options.steps:
         print(f"{options.kill} workflows, a kill every second for up to {options.seconds} s")
         verdict = run_step_kills(folder, workflows=options.kill, kills=options.seconds)

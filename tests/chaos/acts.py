@@ -16,9 +16,9 @@ from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.sql import statement
 from tests.chaos.faults import FAILOVER, UPGRADE, Fault
 from tests.chaos.proxy import Proxy
-from tests.chaos.site import Place, Site
-from tests.fixtures.workers import PATIENCE, ROOT, Process
+from tests.chaos.site import ChaosSite, Place
 from tests.own_server import make_synchronous
+from tests.rig.processes import PATIENCE, ROOT, Process
 
 #: How many jobs one operator action or lock storm affects.
 SOME = 5
@@ -35,7 +35,7 @@ class Chaos:
         touched: jobs that may have been cancelled or redriven.
     """
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ChaosSite) -> None:
         self._site = site
         self._threads: list[threading.Thread] = []
         self._healing = threading.Event()

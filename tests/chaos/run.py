@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 from collections import deque
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -14,12 +12,13 @@ from time import monotonic
 
 from tests.chaos.acts import Chaos
 from tests.chaos.faults import Fault, rolling_upgrade
-from tests.chaos.site import Place, Site, site
+from tests.chaos.site import ChaosSite, Place, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
-from tests.fixtures.workers import ROOT, wait_until
 from tests.ledger import read_ledger
 from tests.reports import observer
 from tests.reports.invariant import find_misreports, keep_ends
+from tests.rig.packages import copy_revision
+from tests.rig.processes import wait_until
 from tools.machine import command_line
 
 #: Seconds for all jobs to finish after the faults: far more than it takes on an idle machine.
@@ -125,7 +124,7 @@ def run_chaos(
                 made.environment[observer.FOLDER] = str(folder)
                 keep_ends(connection)
         if upgrade_from:
-            previous = _check_out(upgrade_from, folder / "previous")
+            previous = copy_revision(folder / "previous", upgrade_from)
             for place in made.places:
                 place.code = previous
             upgrades = rolling_upgrade(seed, seconds, len(made.places))
@@ -204,7 +203,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
         return verdict
 
 
-def kill_workers(made: Site, kills: int) -> str:
+def kill_workers(made: ChaosSite, kills: int) -> str:
     """Kill a worker every second, until no job is left at the latest. Return a summary."""
     began, clock = monotonic(), Event()
     for number in range(1, kills + 1):
@@ -212,7 +211,7 @@ def kill_workers(made: Site, kills: int) -> str:
             clock.wait(min(wait, 0.1))
         victim = wait_until(partial(_victim, made, number), "a worker may be killed")
         victim.running.kill()
-        made.start(victim)
+        made.start_at(victim)
         if not (left := _unfinished(made)):
             break
         if number % 15 == 0:
@@ -220,16 +219,7 @@ def kill_workers(made: Site, kills: int) -> str:
     return f"{number} in {monotonic() - began:.0f} s, with {left} jobs left then"
 
 
-def _check_out(revision: str, folder: Path) -> Path:
-    """Create a folder with the package as it was in a revision, and with today's tests."""
-    for name in ("tests", "tools"):
-        shutil.copytree(ROOT / name, folder / name)
-    archive = subprocess.check_output(["git", "archive", revision, "django_pgjobs"], cwd=ROOT)
-    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    return folder
-
-
-def _victim(made: Site, turn: int) -> Place | None:
+def _victim(made: ChaosSite, turn: int) -> Place | None:
     """Return the next worker that has jobs: those of a limit may all be with one of them.
 
     Workers with suspects come last: they take longer than a second to start a process for them.
@@ -250,19 +240,19 @@ def _victim(made: Site, turn: int) -> Place | None:
     return min(crowded, key=lambda one: one.running.age, default=None)
 
 
-def _unfinished(made: Site) -> int:
+def _unfinished(made: ChaosSite) -> int:
     with made.connect() as connection:
         ((count,),) = connection.execute("SELECT count(*) FROM jobs_active")
     return int(count)
 
 
-def _committed(made: Site) -> int:
+def _committed(made: ChaosSite) -> int:
     enqueues = read_ledger(made.ledger).enqueues.values()
     return sum(enqueue.verdict == "committed" for enqueue in enqueues)
 
 
 def _end(
-    made: Site, cancelled: Sequence[tuple[int, int, int]] = (), touched: Collection[int] = ()
+    made: ChaosSite, cancelled: Sequence[tuple[int, int, int]] = (), touched: Collection[int] = ()
 ) -> Verdict:
     """Wait until every job has finished, and check."""
     began = monotonic()
@@ -277,7 +267,7 @@ def _end(
     return verdict
 
 
-def _misreports(made: Site) -> list[str]:
+def _misreports(made: ChaosSite) -> list[str]:
     if observer.FOLDER not in made.environment:
         return []
     with made.connect() as connection:
@@ -285,7 +275,7 @@ def _misreports(made: Site) -> list[str]:
     return [str(one) for one in found[:10]]
 
 
-def _rage(made: Site, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> None:
+def _rage(made: ChaosSite, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> None:
     began, clock = monotonic(), Event()
     for fault in faults:
         while (wait := fault.at - (monotonic() - began)) > 0:
@@ -297,7 +287,7 @@ def _rage(made: Site, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> 
         clock.wait(0.1)
 
 
-def drain(made: Site) -> None:
+def drain(made: ChaosSite) -> None:
     """Run fresh workers until every job has finished. Some jobs kill their worker."""
     with made.connect() as connection:
         connection.execute(END_SCHEDULES)
@@ -306,7 +296,7 @@ def drain(made: Site) -> None:
         def is_empty() -> bool:
             for place in (*made.named("worker"), *made.named("maintenance")):
                 if not place.is_alive:
-                    made.start(place)
+                    made.start_at(place)
             row = connection.execute("SELECT NOT EXISTS (SELECT FROM jobs_active)").fetchone()
             return bool(row and row[0])
 
@@ -315,7 +305,7 @@ def drain(made: Site) -> None:
             clock.wait(0.1)
 
 
-def _rest(made: Site, verdict: Verdict) -> None:
+def _rest(made: ChaosSite, verdict: Verdict) -> None:
     """Check that an idle worker uses almost no CPU."""
 
     def have_started() -> bool:
@@ -332,7 +322,7 @@ def _rest(made: Site, verdict: Verdict) -> None:
             verdict.problems.append(f"{place.name} used {used:.2f} s in {REST:.0f} s of rest")
 
 
-def leave(made: Site, verdict: Verdict) -> None:
+def leave(made: ChaosSite, verdict: Verdict) -> None:
     """Stop everything, and check that no process is left, not even children of killed ones."""
     made.stop("worker", "maintenance")
     deadline, clock = monotonic() + SURVIVE, Event()

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.chaos.run import drain, kill_workers, leave
 from tests.chaos.site import site
 from tests.chaos.verdict import Verdict, judge_logs
-from tests.fixtures.workers import wait_until
+from tests.rig.processes import wait_until
 
 #: In larger runs, workers are forked: starting one every second takes a whole CPU.
 FORKS_BEYOND = 1_000

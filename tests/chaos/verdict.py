@@ -13,10 +13,11 @@ from typing import Any
 import psycopg
 
 from tests.chaos.gates import GateJudge
-from tests.chaos.site import Site
-from tests.fixtures.workers import Process
+from tests.chaos.site import ChaosSite
 from tests.invariants import check_invariants, make_ledger
 from tests.ledger import Ledger, fill_enqueued, fill_executed, read_ledger
+from tests.rig.processes import Process
+from tests.rig.runs import end_run
 
 #: How many log records a process may write per second of its life, plus a fixed allowance.
 RECORDS_A_SECOND = 8
@@ -78,12 +79,15 @@ class Verdict:
             print(f"  {name}: {figure}")
         for problem in self.problems:
             print(f"BROKEN: {problem}")
-        print(f"{len(self.problems)} promises broken; logs and ledger in {folder}")
-        return 1 if self.problems else 0
+        print(f"{len(self.problems)} promises broken")
+        return end_run(folder, has_passed=not self.problems)
 
 
 def judge(
-    site: Site, *, cancelled: Iterable[tuple[int, int, int]] = (), touched: Collection[int] = ()
+    site: ChaosSite,
+    *,
+    cancelled: Iterable[tuple[int, int, int]] = (),
+    touched: Collection[int] = (),
 ) -> Verdict:
     """Check every guarantee after all jobs should have finished.
 
@@ -107,14 +111,14 @@ def judge(
     return verdict
 
 
-def judge_logs(verdict: Verdict, site: Site) -> None:
+def judge_logs(verdict: Verdict, site: ChaosSite) -> None:
     """Check the logs and exit codes of all processes, and the server's log."""
     for process in site.processes():
         _judge_process(verdict, process)
     _judge_server(verdict, site)
 
 
-def judge_kills(site: Site, enqueued: list[int]) -> Verdict:
+def judge_kills(site: ChaosSite, enqueued: list[int]) -> Verdict:
     """Check that every one of some jobs was completed once.
 
     Args:
@@ -226,7 +230,7 @@ def _keep_tables(connection: psycopg.Connection[Any], folder: Path) -> None:
 
 
 def _judge_process(verdict: Verdict, process: Process) -> None:
-    name, log, code = process.log.stem, process.output(), process.popen.poll()
+    name, log, code = process.log.stem, process.output(), process.poll()
     is_fine = code is None or code in EXIT_CODES
     if not is_fine and (code != -signal.SIGTERM or RUNNING.search(log)):
         verdict.problems.append(f"{name} ended with {code}: {log[-2000:]}")
@@ -242,7 +246,7 @@ def _judge_process(verdict: Verdict, process: Process) -> None:
         verdict.problems.append(f"{name} wrote {records} records in {process.age:.0f} s")
 
 
-def _judge_server(verdict: Verdict, site: Site) -> None:
+def _judge_server(verdict: Verdict, site: ChaosSite) -> None:
     servers = [*site.former_servers, site.server]
     log = "".join(one.log_path.read_text(encoding="utf-8", errors="replace") for one in servers)
     errors = Counter(

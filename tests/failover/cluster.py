@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import psycopg
 
-from tests.fixtures.workers import Process, wait_until
+from tests.rig.processes import Process, wait_until
 from tools.debian import ProgramError, find_program, serving
 from tools.machine import LOOPBACK, free_port
 from tools.postgres import DEFAULTS, USER, PostgresServer

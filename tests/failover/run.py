@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from threading import Event
@@ -16,17 +13,16 @@ from typing import Final
 import psycopg
 
 from tests.chaos.run import drain, leave
-from tests.chaos.site import TABLES, Place, Site
+from tests.chaos.site import ChaosSite, Place
 from tests.chaos.verdict import Verdict, judge
 from tests.failover.cluster import Node, cluster, wait_for
-from tests.fixtures.workers import ROOT
-from tests.ledger import VARIABLE, read_ledger
+from tests.ledger import read_ledger
 
 COMMANDS: Final = {
-    "worker0": ("-m", "django", "pgjobs_worker"),
-    "worker1": ("-m", "django", "pgjobs_worker"),
-    "maintenance0": ("-m", "django", "pgjobs_maintain"),
-    "producer0": ("-m", "tests.failover.producer"),
+    "worker0": ("django", "pgjobs_worker"),
+    "worker1": ("django", "pgjobs_worker"),
+    "maintenance0": ("django", "pgjobs_maintain"),
+    "producer0": ("tests.failover.producer",),
 }
 
 #: How many more handlers must start and end for the site to count as working.
@@ -104,28 +100,27 @@ def run_failover(folder: Path) -> Verdict:
 
 
 @contextmanager
-def _site(folder: Path, primary: Node, standby: Node) -> Iterator[Site]:
+def _site(folder: Path, primary: Node, standby: Node) -> Iterator[ChaosSite]:
     """Create a site whose processes know both nodes, without starting them."""
     environment = {
-        **os.environ,
-        "DATABASE_URL": primary.url(),
         "DJANGO_SETTINGS_MODULE": "tests.failover.settings",
         "PGJOBS_FAILOVER_PORTS": f"{primary.port},{standby.port}",
         "PGJOBS_FAILOVER_MAIL": str(folder / "mail"),
-        "PYTHONUNBUFFERED": "1",
-        VARIABLE: str(folder / "ledger"),
     }
     places = [Place(name, command, None) for name, command in COMMANDS.items()]
-    made = Site(primary, folder, environment, former_servers=[standby], places=places)
-    made.manage("migrate").check_returncode()
-    with made.connect() as connection:
-        connection.execute(TABLES)
-        connection.execute(SCHEDULE)
-    try:
+    made = ChaosSite(
+        folder,
+        primary.url(),
+        environment=environment,
+        server=primary,
+        former_servers=[standby],
+        places=places,
+    )
+    with closing(made):
+        made.create_tables()
+        with made.connect() as connection:
+            connection.execute(SCHEDULE)
         yield made
-    finally:
-        for process in made.processes():
-            process.kill()
 
 
 def _announce(step: str) -> datetime:
@@ -134,23 +129,22 @@ def _announce(step: str) -> datetime:
     return now
 
 
-def _see_jobs_run(made: Site) -> None:
+def _see_jobs_run(made: ChaosSite) -> None:
     wanted = len(read_ledger(made.ledger).events) + 2 * JOBS
     wait_for(lambda: len(read_ledger(made.ledger).events) >= wanted, "jobs run")
 
 
-def _installation_id(made: Site) -> bytes:
-    command = [sys.executable, "-m", "django", "shell", "--no-imports", "--command", PRINT_ID]
-    return subprocess.check_output(command, cwd=ROOT, env=made.environment)
+def _installation_id(made: ChaosSite) -> str:
+    return made.run("shell", "--no-imports", "--command", PRINT_ID).splitlines()[-1]
 
 
-def _alerts(made: Site) -> list[str]:
+def _alerts(made: ChaosSite) -> list[str]:
     """Return the subjects of the emails that were sent."""
     mail = "".join(path.read_text() for path in sorted(made.folder.glob("mail/*")))
     return re.findall(r"(?m)^Subject:\s+(.*)", mail)
 
 
-def _pauses(made: Site, start: datetime, end: datetime) -> dict[str, float]:
+def _pauses(made: ChaosSite, start: datetime, end: datetime) -> dict[str, float]:
     """Return for how many seconds no job was enqueued, and none finished."""
     with made.connect() as connection:
         return {
