@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import argparse
 import shutil
-import signal
 import sys
-import tempfile
 from collections import Counter
 from fnmatch import fnmatchcase
-from pathlib import Path
 from random import Random
 from time import monotonic
 
 from tests.outages.cases import AFTER, BEFORE, KINDS, cases_at
 from tests.outages.site import running_site
+from tests.rig.runs import begin_run, end_run
 
 PROGRAM = "python -m tests.outages"
 
@@ -93,9 +91,7 @@ def play(site, cases, options):
 def main():
     """Return 1 if a case broke a promise, or if none was injected."""
     options, began = parser().parse_args(), monotonic()
-    # Exit through the cleanup that stops the child processes.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-outages-"))
+    folder = begin_run("outages")
     with running_site(folder, pool=options.pool) as site:
         # These need Django's settings, which need the server.
         from tests.outages.run import list_points
@@ -110,11 +106,10 @@ def main():
             for point, count in points.items():
                 print(f"{point.part:12} {count:2} cases  {point.statement}")
         results = play(site, [] if options.list else cases, options)
-    if not results["broken"]:
-        shutil.rmtree(folder)
     summary = ", ".join(f"{count} {result}" for result, count in results.items())
     print(f"{summary} in {monotonic() - began:.0f} s")
-    return 0 if options.list or (results["clean"] and not results["broken"]) else 1
+    has_passed = options.list or (results["clean"] > 0 and not results["broken"])
+    return end_run(folder, has_passed=has_passed)
 
 
 if __name__ == "__main__":

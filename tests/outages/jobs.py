@@ -28,7 +28,7 @@ app.conf.update(
 
 def run(label, *, fails=False):
     write("run", label=label)
-    # See Site.holding_handlers.
+    # See OutageSite.holding_handlers.
     with open(os.environ[VARIABLE]) as ledger:
         fcntl.flock(ledger, fcntl.LOCK_SH)
     if fails:

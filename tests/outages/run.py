@@ -181,8 +181,8 @@ class WorkerRound(Round):
     def _start(self, hold):
         self._injector.arm(self._case)
         self._enqueue()
-        self._site.start(MAINTENANCE)
-        self._site.start(WORKER)
+        self._site.keep_running(MAINTENANCE)
+        self._site.keep_running(WORKER)
         self._hold(hold)
 
     def _check_recovery(self):
@@ -200,7 +200,7 @@ class MaintenanceRound(Round):
         site = self._site
         self._injector.arm(self._case)
         self._enqueue()
-        site.start(WORKER)
+        site.keep_running(WORKER)
         self._wait(
             lambda: site.ledger.read_text() or not site.connection.execute(CAN_START).rowcount,
             "no job starts",

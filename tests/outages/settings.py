@@ -4,21 +4,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import environ
-
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import DATABASES, INSTALLED_APPS
 from tests.suite_settings import base_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
-INSTALLED_APPS = [
-    "django.contrib.contenttypes",
-    "django.contrib.auth",
-    "django_pgjobs",
-    "tests.outages.apps.OutagesConfig",
-]
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.outages.apps.OutagesConfig"]
 DATABASES = {
     "default": {
-        **environ.Env().db_url("DATABASE_URL"),
+        **DATABASES["default"],
         # Forked processes share these settings. Each finds its own proxy in PGPORT.
         "PORT": "",
         "OPTIONS": {"sslmode": "disable", "gssencmode": "disable"},

@@ -6,23 +6,15 @@ The processes live from one case to the next, and are forked when a case needs a
 from __future__ import annotations
 
 import fcntl
-import os
-import signal
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
 
-import django
 import psycopg
-from django.conf import settings
-from django.core.management import call_command
 
-from tests.fixtures.workers import Process
-from tests.ledger import VARIABLE
 from tests.outages.cases import MAINTENANCE, WORKER
 from tests.outages.injector import Injector
-from tests.rig.forks import Forked
-from tools.postgres import PostgresServer
-
-SERVER_SETTINGS = {"fsync": False, "full_page_writes": False, "jit": False}
+from tests.rig.processes import Process
+from tests.rig.site import Site, own_server
 
 #: The tables that a part fills, and that the next must find empty.
 TABLES = (
@@ -40,33 +32,32 @@ TRACES = {WORKER: ["job_workers"], MAINTENANCE: ["maintenance_leader", "database
 UNLOGGED = "SELECT relname FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 
 
-class Site:
-    """Starts and stops the processes. Its own ``connection`` bypasses the proxies."""
+@dataclass(kw_only=True)
+class OutageSite(Site):
+    """Runs at most one process of each name. Its own ``connection`` bypasses the proxies."""
 
-    def __init__(self, folder, connection, injectors, pool):
-        self.folder = folder
-        self.ledger = folder / "ledger"
-        self.connection = connection
-        self.injectors = injectors
-        self.processes = {}
-        self._commands = {
-            WORKER: ["pgjobs_worker", "--skip-checks", "--no-maintain", "--pool", pool],
-            MAINTENANCE: ["pgjobs_maintain", "--skip-checks"],
-        }
+    pool: str
+    connection: psycopg.Connection | None = None
+    injectors: dict[str, Injector] = field(default_factory=dict)
+    running: dict[str, Process] = field(default_factory=dict)
 
-    def start(self, name):
+    def keep_running(self, name):
         """Start a process unless it is running."""
-        if name not in self.processes:
-            self.injectors[name].is_starting = True
-            self._empty(TRACES[name])
-            log = self.folder / f"{name}.log"
-            environment = {"PGPORT": str(self.injectors[name].port), VARIABLE: str(self.ledger)}
-            self.processes[name] = Process(Forked(self._commands[name], environment, log), log)
+        if name in self.running:
+            return
+        self.injectors[name].is_starting = True
+        self._empty(TRACES[name])
+        command = {
+            WORKER: ["pgjobs_worker", "--skip-checks", "--no-maintain", "--pool", self.pool],
+            MAINTENANCE: ["pgjobs_maintain", "--skip-checks"],
+        }[name]
+        variables = {"PGPORT": str(self.injectors[name].port)}
+        self.running[name] = self.start(*command, name=name, variables=variables)
 
     def maintain(self):
         """Have maintenance run every service now."""
         (self.folder / "due").touch()
-        self.start(MAINTENANCE)
+        self.keep_running(MAINTENANCE)
 
     @contextmanager
     def holding_handlers(self):
@@ -77,17 +68,17 @@ class Site:
 
     def ask_to_stop(self, name):
         """Begin the graceful shutdown of a process."""
-        self.processes[name].send(signal.SIGTERM)
+        self.running[name].terminate()
 
     def kill(self, *names):
         """Kill the given processes, or all."""
-        for name in names or list(self.processes):
-            if name in self.processes:
-                self.processes.pop(name).kill()
+        for name in names or list(self.running):
+            if name in self.running:
+                self.running.pop(name).kill()
 
     def exit_codes(self):
         """Return the exit code of each process that has ended."""
-        codes = {name: process.popen.poll() for name, process in self.processes.items()}
+        codes = {name: process.poll() for name, process in self.running.items()}
         return {name: code for name, code in codes.items() if code is not None}
 
     def clear(self):
@@ -108,23 +99,15 @@ class Site:
 @contextmanager
 def running_site(folder, *, pool):
     """Yield a site, and set up Django in this process to enqueue there."""
+    environment = {"DJANGO_SETTINGS_MODULE": "tests.outages.settings", "PGJOBS_OUTAGES_POOL": pool}
     with ExitStack() as stack:
-        server = stack.enter_context(PostgresServer.ephemeral(settings=SERVER_SETTINGS))
-        os.environ.update(
-            DATABASE_URL=server.url(),
-            DJANGO_SETTINGS_MODULE="tests.outages.settings",
-            PGJOBS_OUTAGES_POOL=pool,
-        )
-        settings.DATABASES["default"]["PORT"] = server.port
-        django.setup()
-        call_command("migrate", verbosity=0)
-        connection = stack.enter_context(psycopg.connect(server.url(), autocommit=True))
-        connection.execute("CREATE TABLE effects (label text NOT NULL)")
+        server = stack.enter_context(own_server(jit=False))
+        site = OutageSite(folder, server.url(), environment=environment, forks=True, pool=pool)
+        # This process bypasses the proxies.
+        site.set_up_django(PORT=server.port)
+        site.connection = stack.enter_context(site.connect())
+        site.connection.execute("CREATE TABLE effects (label text NOT NULL)")
         standby = stack.enter_context(server.standby())
-        injectors = {
-            name: stack.enter_context(Injector(name, server.port, standby.port))
-            for name in (WORKER, MAINTENANCE)
-        }
-        site = Site(folder, connection, injectors, pool)
-        stack.callback(site.kill)
-        yield site
+        for name in (WORKER, MAINTENANCE):
+            site.injectors[name] = stack.enter_context(Injector(name, server.port, standby.port))
+        yield stack.enter_context(closing(site))
