@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import os
-import shutil
-import signal
 import sys
-import tempfile
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from contextlib import contextmanager
 from time import monotonic
-
-import django
-import psycopg
-from django.core.management import call_command
 
 from tests.interruptions import generated
 from tests.interruptions.cases import KINDS, REACTIONS, waves
 from tests.reports import observer
 from tests.reports.invariant import keep_ends
-from tools.postgres import PostgresServer
+from tests.rig.runs import begin_run, end_run
+from tests.rig.site import empty_site
 
 STARTED = monotonic()
 
@@ -39,27 +31,21 @@ def parser():
 
 
 @contextmanager
-def running_site(folder, options):
-    """Yield a site, and set up Django in this process to enqueue there."""
-    with ExitStack() as stack:
-        server = stack.enter_context(PostgresServer.ephemeral(settings={"fsync": False}))
-        os.environ.update(
-            DATABASE_URL=server.url(),
-            DJANGO_SETTINGS_MODULE="tests.interruptions.settings",
-            PGJOBS_INTERRUPTIONS_GRACE=str(options.grace),
-        )
-        os.environ[observer.FOLDER] = str(folder)
-        django.setup()
-        call_command("migrate", verbosity=0)
-        connection = stack.enter_context(psycopg.connect(server.url(), autocommit=True))
+def running_player(folder, options):
+    """Yield a player, and set up Django in this process to enqueue for it."""
+    environment = {
+        "DJANGO_SETTINGS_MODULE": "tests.interruptions.settings",
+        "PGJOBS_INTERRUPTIONS_GRACE": str(options.grace),
+        observer.FOLDER: str(folder),
+    }
+    with empty_site(folder, environment, forks=True) as site, site.connect() as connection:
+        site.set_up_django()
         connection.execute("CREATE TABLE effects (id bigint NOT NULL)")
         keep_ends(connection)
         # This needs Django's settings, which need the server.
-        from tests.interruptions.run import Site
+        from tests.interruptions.run import Player
 
-        site = Site(folder, connection, options.patience)
-        stack.callback(site.kill)
-        yield site
+        yield Player(site, connection, options.patience)
 
 
 def show_progress(text):
@@ -69,19 +55,17 @@ def show_progress(text):
 def main():
     """Return 1 if there was a fault."""
     options, played, faults = parser().parse_args(), 0, 0
-    # Exit through the cleanup that stops the child processes.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-interruptions-"))
-    with running_site(folder, options) as site:
+    folder = begin_run("interruptions")
+    with running_player(folder, options) as player:
         for wave in waves(options.count, options.seed, options.kind):
             played += len(wave)
-            for fault in site.play(wave):
+            for fault in player.play(wave):
                 faults += 1
                 print(f"after {played}, {wave[0].kind}: {fault}", flush=True)
             show_progress(f"{played} of {options.count} interruptions ({wave[0].kind})")
         from tests.interruptions import libraries
 
-        for fault in libraries.play(site, options.libraries, options.seed):
+        for fault in libraries.play(player, options.libraries, options.seed):
             faults += 1
             print(fault, flush=True)
         show_progress(f"{options.libraries} timeouts in {', '.join(libraries.INSTALLED)}")
@@ -93,12 +77,8 @@ def main():
             print(fault, flush=True)
         if done % 200 == 0:
             show_progress(f"{done} of {handlers} generated handlers")
-    if faults:
-        print(f"The worker's log is in {folder}.")
-    else:
-        shutil.rmtree(folder)
     print(f"{handlers} generated handlers, {played} interruptions, {faults} faults")
-    return int(faults > 0)
+    return end_run(folder, has_passed=not faults)
 
 
 if __name__ == "__main__":

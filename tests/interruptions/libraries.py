@@ -27,36 +27,36 @@ def serving(log):
             server.kill()
 
 
-def play(site, timeouts, seed):
+def play(player, timeouts, seed):
     """Yield a description of each fault."""
     random = Random(seed)
-    log = site.folder / "requests"
+    log = player.folder / "requests"
     log.touch()
     with serving(log) as url:
-        shared = {"url": url, "folder": str(site.folder)}
-        site.start()
-        yield from use_all(site, shared)
+        shared = {"url": url, "folder": str(player.folder)}
+        player.start()
+        yield from use_all(player, shared)
         for library in islice(cycle(INSTALLED), timeouts // len(WAVE)):
             names = [f"{random.choice(['slow', 'fast'])}{random.getrandbits(48)}" for _ in WAVE]
             handles = enqueue_many(
                 TIMED[pool].prepare(library=library, name=name, **shared)
                 for pool, name in zip(WAVE, names, strict=True)
             )
-            yield from site.wait_for("timeout", [handle.id for handle in handles])
-            for file in (site.folder / name for name in names):
+            yield from player.wait_for("timeout", [handle.id for handle in handles])
+            for file in (player.folder / name for name in names):
                 # On a busy machine, the timeout may pass before the handler begins.
                 seen = file.read_text().splitlines() if file.exists() else ["JobTimeout"]
                 if [line for line in seen if line != "started"] != ["JobTimeout"]:
                     yield f"a handler that uses {library} saw {seen}"
-        yield from use_all(site, shared)
+        yield from use_all(player, shared)
     for request, times in Counter(log.read_text().splitlines()).items():
         # A request that was cut off has no body.
         if request and times > 1:
             yield f"the server got this request {times} times: {request}"
 
 
-def use_all(site, shared):
+def use_all(player, shared):
     """Check that the shared clients work, in the threads and in both processes."""
     pools = ["threads", "processes", "processes"]
     handles = enqueue_many(NEXT_JOBS[pool].prepare(**shared) for pool in pools)
-    return site.wait_for("completed", [handle.id for handle in handles])
+    return player.wait_for("completed", [handle.id for handle in handles])

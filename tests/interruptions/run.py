@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fcntl
-import signal
 from datetime import timedelta
 from random import Random
 from time import monotonic, sleep
@@ -14,7 +13,6 @@ from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.interruptions import jobs
 from tests.reports.invariant import find_misreports
 from tests.reports.observer import live_workers
-from tests.rig.forks import Forked
 
 STATUS = """
     SELECT status::text FROM jobs_active WHERE id = %(id)s
@@ -33,11 +31,12 @@ OUTCOMES = {"force": "cancelled", "lost": "lost", "shutdown": "pending"}
 ANSWERS = {"snooze": "retryable", "keep": "completed"}
 
 
-class Site:
-    """A worker, which is replaced after a shutdown or a fault."""
+class Player:
+    """Plays on one worker, which is replaced after a shutdown or a fault."""
 
-    def __init__(self, folder, connection, patience):
-        self.folder = folder
+    def __init__(self, site, connection, patience):
+        self.site = site
+        self.folder = site.folder
         self.connection = connection
         self.patience = patience
         self.worker = None
@@ -45,8 +44,8 @@ class Site:
 
     def start(self):
         """Start the worker, unless it is running."""
-        self.worker = self.worker or Forked(
-            ["pgjobs_worker", "--skip-checks", "--no-maintain"], {}, self.folder / "worker.log"
+        self.worker = self.worker or self.site.start(
+            "pgjobs_worker", "--skip-checks", "--no-maintain"
         )
 
     def wait_for(self, expected, ids):
@@ -90,8 +89,7 @@ class Site:
     def kill(self):
         """Kill the worker, and end the sessions that it has left."""
         if self.worker:
-            self.worker.send_signal(signal.SIGKILL)
-            self.worker.wait(self.patience)
+            self.worker.kill()
         self.worker = None
         self.connection.execute(f"SELECT pg_terminate_backend(pid) FROM ({SESSIONS}) AS left_over")
 
@@ -127,7 +125,7 @@ class Site:
                     self.connection.execute(expire, [job_id])
                     reap_leases(self.connection, limit=1, backoff_base=delay, backoff_cap=delay)
         elif first.kind == "shutdown":
-            self.worker.send_signal(signal.SIGTERM)
+            self.worker.terminate()
             self.worker.wait(self.patience)
 
     def _lasting(self, find, ids):

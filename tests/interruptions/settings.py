@@ -6,24 +6,17 @@ import os
 import sysconfig
 from datetime import timedelta
 
-import environ
 from sentry_sdk.integrations.django import DjangoIntegration
 from sentry_sdk.integrations.logging import LoggingIntegration
 from sentry_sdk.integrations.stdlib import StdlibIntegration
 from sentry_sdk.integrations.threading import ThreadingIntegration
 
 from tests.interruptions.cases import WAVE
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import INSTALLED_APPS
 from tests.suite_settings import base_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
-INSTALLED_APPS = [
-    "django.contrib.contenttypes",
-    "django.contrib.auth",
-    "django_pgjobs",
-    "tests.interruptions",
-    "tests.reports",
-]
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.interruptions", "tests.reports"]
 #: jobs.py connects the receivers that suit each pool.
 OBSERVE_ALL_SIGNALS = False
 #: The pool reference advises against two of Sentry's features on this build.
@@ -40,7 +33,6 @@ SENTRY_OPTIONS = {
     "traces_sample_rate": 1.0,
 }
 TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates"}]
-DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
 LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
