@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import os
-import signal
-import subprocess
 import sys
 from collections import Counter
 from contextlib import contextmanager
+from subprocess import DEVNULL
 from time import monotonic, sleep
 
-import django
-from django.core.management import call_command
-
+from tests.rig.runs import begin_run, end_run
+from tests.rig.site import empty_site
 from tests.soak.growth import find_growth
-from tools.postgres import PostgresServer
 
 SAMPLES = 12
 
@@ -29,27 +25,18 @@ def parser():
     add = made.add_argument
     add("--jobs", type=int, default=3_000_000, help="not counting those that handlers enqueue")
     add("--trace", action="store_true", help="name the lines that allocate; much slower")
-    add("--log", default=os.devnull, help="a file for the worker's output")
+    add("--log", action="store_true", help="keep the worker's output, which is large")
     return made
 
 
 @contextmanager
-def running_worker(options):
+def running_worker(folder, options):
     """Yield a worker's process, and set up Django in this process to enqueue for it."""
-    with PostgresServer.ephemeral(settings={"fsync": False}) as server:
-        os.environ.update(DATABASE_URL=server.url(), DJANGO_SETTINGS_MODULE="tests.soak.settings")
-        django.setup()
-        call_command("migrate", verbosity=0)
-        command = [sys.executable, "-m", "django", "pgjobs_worker", "--maintain"]
-        variables = os.environ | {"PYTHONTRACEMALLOC": str(int(options.trace))}
-        with (
-            open(options.log, "w") as log,
-            subprocess.Popen(command, env=variables, stdout=log, stderr=log) as worker,
-        ):
-            try:
-                yield worker
-            finally:
-                worker.terminate()
+    with empty_site(folder, {"DJANGO_SETTINGS_MODULE": "tests.soak.settings"}) as site:
+        site.set_up_django()
+        variables = {"PYTHONTRACEMALLOC": str(int(options.trace))}
+        streams = {} if options.log else {"stdout": DEVNULL, "stderr": DEVNULL}
+        yield site.start("pgjobs_worker", "--maintain", variables=variables, **streams)
 
 
 def run_and_measure(worker, numbers):
@@ -84,10 +71,9 @@ def main():
     options, samples = parser().parse_args(), []
     if options.jobs < SAMPLES:
         parser().error(f"--jobs must be at least {SAMPLES}")
-    # Exit through the cleanup that stops the child processes.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
+    folder = begin_run("soak")
     step = options.jobs // SAMPLES
-    with running_worker(options) as worker:
+    with running_worker(folder, options) as worker:
         for start in range(0, step * SAMPLES, step):
             samples.append(run_and_measure(worker, range(start, start + step)))
             print(f"after {start + step:,} jobs: {describe(samples[-1]['sizes'])}", flush=True)
@@ -95,7 +81,7 @@ def main():
     print(f"Most added since the warm-up: {describe(dict(added.most_common(10)))}")
     growth = find_growth([sample["sizes"] for sample in samples])
     print(f"The worker keeps growing: {describe(growth)}" if growth else "The worker is bounded.")
-    return int(bool(growth))
+    return end_run(folder, has_passed=not growth)
 
 
 def describe(counts):

@@ -4,17 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import environ
-
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import INSTALLED_APPS
 from tests.suite_settings import base_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
-INSTALLED_APPS = [
-    "django.contrib.contenttypes",
-    "django.contrib.auth",
-    "django_pgjobs",
-    "tests.soak",
-]
-DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.soak"]
 PGJOBS = base_settings() | {"BACKOFF_BASE": timedelta(milliseconds=1)}
