@@ -156,9 +156,8 @@ class BadDay:
     def deploy(self) -> None:
         """Replace the worker gracefully. The provider answers once the shutdown has begun."""
         old = self._worker
-        log = self.site.log_of(old)
         old.terminate()
-        self.wait(lambda: "worker stopping" in log.read_text(), "the shutdown")
+        self.wait(lambda: "worker stopping" in old.output(), "the shutdown")
         self.provider.recover()
         assert old.wait(PATIENCE) == 0
         self._pause()

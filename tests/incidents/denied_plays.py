@@ -66,7 +66,7 @@ def test_the_password_is_rotated(site, on_call, holder):
     alert = " ".join(site.mail.messages[0].get_content().split())
     assert "Restart the workers" in alert
     assert "authentication failed" not in alert
-    logs = "".join(site.log_of(worker).read_text() for worker in (first, second))
+    logs = "".join(worker.output() for worker in (first, second))
     assert "password authentication failed" in logs
 
     site.worker("--maintain")

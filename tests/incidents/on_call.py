@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import subprocess
 from collections.abc import Callable
 from threading import Event
 from time import monotonic
@@ -12,6 +11,7 @@ from typing import Any
 
 from tests.incidents.browser import Shown
 from tests.incidents.site import CREATE_OPERATOR, PATIENCE, Site
+from tests.rig.processes import Process
 
 #: In seconds. Apart from the target, these are about a fifth of the defaults.
 TARGET = 10
@@ -50,9 +50,7 @@ class OnCall:
         """Run the site's own code, which sees its jobs and ``operations``."""
         self.site.run("shell", "--command", _IMPORTS + code)
 
-    def deploy(
-        self, worker: subprocess.Popen[bytes], release: str, *options: str
-    ) -> subprocess.Popen[bytes]:
+    def deploy(self, worker: Process, release: str, *options: str) -> Process:
         """Replace a worker with one that runs another release."""
         self.site.pgjobs["RELEASE"] = release
         new = self.site.worker(*options)

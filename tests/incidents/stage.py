@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import io
 import os
-import tarfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import timedelta
 from pathlib import Path
+from tempfile import mkdtemp
 
 import psycopg
 import pytest
 
-from tests.combinations.run import CURRENT_CODE
-from tests.fixtures.workers import ROOT
 from tests.incidents.site import CREATE_OPERATOR, Deployment
-from tests.releases.catalog import git
+from tests.rig.packages import copy_revision
+from tests.rig.processes import ROOT
+from tests.rig.site import own_server
 from tools import postgres
 from tools.machine import LOOPBACK
-from tools.upstream_tests import unpack
 
 #: In place of a commit: the package in the working tree.
 TODAY = "today"
@@ -33,7 +31,7 @@ class Stage:
         self._folder = folder
         self._faketime = faketime
         self._skipped = timedelta()
-        self._templates: dict[str, Deployment] = {}
+        self._templates: dict[str, tuple[str, Path]] = {}
 
     @property
     def clock(self) -> dict[str, str]:
@@ -72,51 +70,42 @@ class Stage:
             self.start_server()
         if package not in self._templates:
             self._templates[package] = self._migrate(package)
-        template = self._templates[package]
+        template, code = self._templates[package]
         self._execute("DROP DATABASE IF EXISTS shop WITH (FORCE)")
-        self._execute(f"CREATE DATABASE shop TEMPLATE {template.database}")
+        self._execute(f"CREATE DATABASE shop TEMPLATE {template}")
         folder.mkdir()
-        with closing(
-            Deployment(folder, self.server, {}, "shop", {**template.environment})
-        ) as site:
+        with self._shop(folder, "shop", code) as site:
             yield site
 
-    def _migrate(self, package: str) -> Deployment:
+    def _migrate(self, package: str) -> tuple[str, Path]:
+        """Return the name of a migrated database, and the code that has migrated it."""
         database = f"template_{len(self._templates)}"
-        folder = self._folder / database
-        folder.mkdir(exist_ok=True)
-        code = CURRENT_CODE if package == TODAY else _check_out(package, folder / "code")
+        folder = Path(mkdtemp(prefix=database, dir=self._folder))
+        code = ROOT if package == TODAY else copy_revision(folder / "code", package)
+        self._execute(f"DROP DATABASE IF EXISTS {database}")
+        self._execute(f"CREATE DATABASE {database}")
+        with self._shop(folder, database, code) as site:
+            site.run("migrate", "--run-syncdb")
+            site.run("shell", "--command", CREATE_OPERATOR)
+        return database, code
+
+    def _shop(self, folder: Path, database: str, code: Path) -> closing[Deployment]:
         environment = {
             "DJANGO_SETTINGS_MODULE": "tests.incidents.shop.settings",
-            # Otherwise the working directory, with today's package, would come first.
-            "PYTHONSAFEPATH": "1",
-            "PYTHONPATH": os.pathsep.join([str(code), str(ROOT), os.environ["PYTHONPATH"]]),
             "no_proxy": LOOPBACK,
-            # Each play has its own values. These processes send nothing.
+            # Each play has its own values. A migration sends nothing.
             "SHOP_PROVIDER_URL": f"http://{LOOPBACK}",
             "SHOP_SMTP_PORT": "0",
             "SHOP_MAIL": "smtp",
         }
-        self._execute(f"DROP DATABASE IF EXISTS {database}")
-        self._execute(f"CREATE DATABASE {database}")
-        with closing(Deployment(folder, self.server, {}, database, environment)) as site:
-            site.run("migrate", "--run-syncdb")
-            program = f"{CREATE_OPERATOR}import django_pgjobs; print(django_pgjobs.__file__)"
-            assert str(code / "django_pgjobs") in site.run("shell", "--command", program)
-        return site
+        url = self.server.url(database)
+        return closing(
+            Deployment(folder, url, environment=environment, code=code, server=self.server)
+        )
 
     def _execute(self, statement: str) -> None:
         with psycopg.connect(self.server.url(), autocommit=True) as connection:
             connection.execute(statement.encode())
-
-
-def _check_out(revision: str, folder: Path) -> Path:
-    """Return a folder that has only the revision's package, so that the shop is today's."""
-    archive = git("archive", revision, "django_pgjobs")
-    assert archive, f"git has no revision {revision!r}."
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        unpack(files, folder)
-    return folder
 
 
 @contextmanager
@@ -124,8 +113,7 @@ def running_stage(folder: Path) -> Iterator[Stage]:
     faketime = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
     if faketime is None:
         (pytest.fail if "CI" in os.environ else pytest.skip)("libfaketime is not installed.")
-    settings = {"fsync": False, "shared_buffers": "32MB"}
-    with postgres.PostgresServer.ephemeral(settings=settings) as server:
+    with own_server(shared_buffers="32MB") as server:
         stage = Stage(folder, server, faketime)
         stage.start_server()
         yield stage
