@@ -20,7 +20,7 @@ def test_no_task_is_lost_and_every_chord_body_runs_while_workers_are_killed(
         url_of(connection), tmp_path, tasks=200, worker=worker, workers=2, most_kills=2
     )
 
-    print((tmp_path / "log").read_text()[-10_000:])
+    print((tmp_path / "workers.log").read_text()[-10_000:])
     assert report.kills
     assert (report.missing, report.wrong) == (set(), set())
     assert (report.dead_jobs, report.unfinished_jobs) == (0, 0)

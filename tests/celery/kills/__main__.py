@@ -1,18 +1,20 @@
-"""Compare the effects of mishaps with Redis, then kill a busy worker every second."""
+"""Compare the effects of mishaps with Redis, then kill a busy worker every second.
+
+With ``--revision``, only compare the effects.
+"""
 
 from __future__ import annotations
 
 import argparse
 import os
-import shutil
-import signal
 import sys
-import tempfile
 from functools import partial
 from itertools import cycle, islice
-from pathlib import Path
 
 import django
+
+from tests.rig.packages import add_package_options, copy_chosen_package
+from tests.rig.runs import begin_run, end_run
 
 #: The runs with random kills, and whether their tasks have ``acks_late``.
 STORMS = {"kills": False, "kills_acks_late": True}
@@ -21,14 +23,13 @@ STORMS = {"kills": False, "kills_acks_late": True}
 def parse_options(parts):
     parser = argparse.ArgumentParser(prog="python -m tests.celery.kills", description=__doc__)
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
-    parser.add_argument("--revision", help="only compare effects, with a git revision's package")
+    add_package_options(parser)
     add = parser.add_argument_group("random kills").add_argument
     add("--tasks", type=int, default=10_000)
     add("--worker", choices=["celery", "pgjobs_worker"], default="celery")
     add("--workers", type=int, default=4)
     add("--pool", choices=["prefork", "threads"], default="threads")
     add("--restarts", type=int, default=2, help="of the database; every other one is a crash")
-    parser.set_defaults(checkout=Path(__file__).parents[3])
     return parser.parse_args()
 
 
@@ -67,28 +68,19 @@ def check_storm(name, folder, options):
 
 def main() -> int:
     """Fail on a wrong result, or on a repeat or a loss that Celery's rules don't allow."""
-    # Stop the servers and workers too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
     django.setup()
-    from tests.combinations.run import copy_package
-
     from .comparison import compare_effects
     from .effects import SCENARIOS
 
     options = parse_options([*SCENARIOS, *STORMS])
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-kills-"))
-    copy_package(options, folder / "code")
+    folder = begin_run("celery-kills")
+    code = copy_chosen_package(folder / "code", options)
     scenarios = [name for name in options.only if name in SCENARIOS]
     storms = [name for name in options.only if name in STORMS and not options.revision]
-    results = [compare_effects(scenarios, folder, folder / "code")]
+    results = [compare_effects(scenarios, folder, code)]
     results += [check_storm(name, folder / name, options) for name in storms]
-    if not all(results):
-        print(f"FAILED. The logs are in {folder}.")
-        return 1
-    shutil.rmtree(folder)
-    print("Clean.")
-    return 0
+    return end_run(folder, has_passed=all(results))
 
 
 if __name__ == "__main__":

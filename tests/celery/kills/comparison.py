@@ -8,9 +8,9 @@ from itertools import product
 
 import psycopg
 
-from tests.combinations.run import own_server
 from tests.fixtures.workers import running_processes
 from tests.outbox.brokers import redis_in
+from tests.rig.site import own_server
 
 from .effects import OURS, SCENARIOS, Shop
 

@@ -10,7 +10,7 @@ from threading import Event
 
 import redis
 
-from tests.fixtures.workers import PATIENCE, ROOT, wait_until
+from tests.rig.processes import PATIENCE, wait_until
 
 SHOP = f"{__package__}.shop"
 OURS = "pgjobs://"
@@ -37,7 +37,6 @@ class Shop:
             "CELERY_BROKER_URL": broker,
             "DJANGO_SETTINGS_MODULE": f"{SHOP}_settings",
             "PYTHONDONTWRITEBYTECODE": "",
-            "PYTHONPATH": str(ROOT),
             "SHOP_CONF": json.dumps(self._conf),
             "SHOP_FOLDER": str(processes.folder),
         }

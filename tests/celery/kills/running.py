@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event
@@ -17,7 +17,8 @@ from typing import Any
 
 import psycopg
 
-from tests.fixtures.workers import ROOT
+from tests import ledger
+from tests.rig.site import Site
 
 #: The steps of a workflow: two in a chain, a header of six, its body, and one more.
 STEPS, HEADER, BODY = range(10), range(2, 8), 8
@@ -90,11 +91,11 @@ class Fleet:
         print(file=self._launcher.stdin, flush=True)
         return int(self._launcher.stdout.readline())
 
-    def note_runs(self, lines: list[list[str]]) -> tuple[int, int] | None:
+    def note_runs(self, lines: list[dict[str, Any]]) -> tuple[int, int] | None:
         """Count lines of the ledger; return a busy worker and the process that runs its tasks."""
         busy = {}
         for line in lines:
-            pids = [int(word) for word in line[3:]]
+            pids = line["pids"]
             for worker in self._runs.keys() & pids:
                 self._runs[worker] += 1
                 busy[worker] = pids[0]
@@ -135,53 +136,44 @@ def run_kills(
 
     Each of ``restarts`` restarts the database. They are called at equal shares of the tasks.
     """
-    ledger, workflows = folder / "ledger", tasks // len(STEPS)
-    ledger.touch()
+    workflows = tasks // len(STEPS)
     environment = {
-        **os.environ,
-        "DATABASE_URL": url,
         "DJANGO_SETTINGS_MODULE": "tests.celery.kills.settings",
         "KILLS_ACKS_LATE": str(acks_late),
-        "KILLS_LEDGER": str(ledger),
         "KILLS_POOL": pool,
         # Otherwise each new worker would compile its modules again.
         "PYTHONDONTWRITEBYTECODE": "",
     }
     with ExitStack() as stack:
-        log = stack.enter_context((folder / "log").open("a"))
-        connection = stack.enter_context(psycopg.connect(url, autocommit=True))
-
-        def start(*command: str, **streams: Any) -> subprocess.Popen[str]:
-            process = subprocess.Popen(
-                [sys.executable, "-m", *command],
-                cwd=ROOT,
-                env=environment,
-                text=True,
-                start_new_session=True,
-                **{"stdout": log, "stderr": log, **streams},
-            )
-            stack.enter_context(process)
-            stack.callback(_kill_group, process)
-            return process
+        site = stack.enter_context(closing(Site(folder, url, environment=environment)))
+        connection = stack.enter_context(site.connect())
 
         def count(source: str) -> int:
             return connection.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
 
-        launcher = start(
-            f"{__package__}.launcher", worker, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        launcher = site.start(
+            worker,
+            module=f"{__package__}.launcher",
+            name="workers",
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
         )
+        # That closes its pipes.
+        stack.enter_context(launcher.popen)
+        stack.callback(launcher.kill_group)
         # Celery's worker has to do without a maintenance process.
         if worker == "pgjobs_worker":
-            start("django", "pgjobs_maintain")
-        producer = start(f"{__package__}.tasks", str(workflows))
-        assert producer.wait() == 0, (folder / "log").read_text()
-        fleet = Fleet(launcher, workers)
-        lines = stack.enter_context(ledger.open())
+            site.start("pgjobs_maintain")
+        site.drive(f"{__package__}.tasks", str(workflows))
+        fleet = Fleet(launcher.popen, workers)
+        lines = ledger.follow(site.ledger)
         began = due = last_run = monotonic()
         ran = restarted = 0
         while count("(SELECT FROM jobs_active LIMIT 1) AS job"):
             Event().wait(0.05)
-            new = [line.split() for line in lines.readlines()]
+            new = next(lines)
             last_run = monotonic() if new else last_run
             if monotonic() - last_run > _PATIENCE:
                 break
@@ -194,12 +186,12 @@ def run_kills(
                 connection.close()
                 restarts[restarted]()
                 restarted += 1
-                connection = stack.enter_context(psycopg.connect(url, autocommit=True))
+                connection = stack.enter_context(site.connect())
         return Report(
             acks_late=acks_late,
             interrupted=_find_workflows(connection, _WAS_INTERRUPTED),
             failed=_find_workflows(connection, "status <> 'completed'"),
-            runs=[tuple(map(int, line.split()[:3])) for line in ledger.read_text().splitlines()],
+            runs=[tuple(line["run"]) for line in ledger.read(site.ledger)],
             planned={run for workflow in range(workflows) for run in plan(workflow)},
             kills=fleet.kills,
             restarts=restarted,
@@ -216,9 +208,3 @@ def _find_workflows(connection: psycopg.Connection[Any], condition: str) -> set[
         f"WHERE job_name = 'kills.add' AND {condition}"
     )
     return {workflow for (workflow,) in rows}
-
-
-def _kill_group(process: subprocess.Popen[str]) -> None:
-    if process.returncode is None:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import environ
-
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import DATABASES
 from tests.suite_settings import known_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
-INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_pgjobs"]
-DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
+DATABASES = {"default": DATABASES["default"] | {"CONN_MAX_AGE": 60}}
 PGJOBS = known_settings() | {
     "CELERY_APP": "tests.celery.kills.tasks.app",
     "LEASE_DURATION": timedelta(seconds=3),

@@ -1,4 +1,4 @@
-"""Workflows of ten tasks, which write each run to a file. Run the module to send them."""
+"""Workflows of ten tasks, which write each run to the ledger. Run the module to send them."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from time import sleep
 
 import django
 from celery import Celery, chain, group
+
+from tests import ledger
 
 app = Celery("kills", set_as_current=False)
 app.conf.update(
@@ -25,8 +27,7 @@ def add(given, workflow, step):
     # Some work, during which the worker may die.
     sleep(0.01)
     value = (sum(given) if isinstance(given, list) else given) + step
-    with open(os.environ["KILLS_LEDGER"], "a") as ledger:
-        ledger.write(f"{workflow} {step} {value} {os.getpid()} {os.getppid()}\n")
+    ledger.write("run", run=[workflow, step, value], pids=[os.getpid(), os.getppid()])
     return value
 
 
