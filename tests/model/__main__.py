@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import signal
-import subprocess
 import sys
-import tempfile
 from collections import defaultdict
-from pathlib import Path
 
-from tests.fixtures.workers import ROOT
 from tests.model.cases import describe
-from tests.model.run import CURRENT_CODE, passed_by, run_driver, shortened
+from tests.model.run import passed_by, run_driver, shortened
+from tests.rig.packages import add_package_options, copy_chosen_package, copy_revision
+from tests.rig.runs import begin_run, end_run
 
 
 def parse_options():
@@ -23,16 +20,9 @@ def parse_options():
     add("--only", type=int, nargs="+", metavar="GAME", help="play only these games")
     add("--examples", type=int, default=1, help="how many to print of each kind of disagreement")
     add("--events", action="store_true", help="print how often each kind of result occurred")
-    add("--revision", help="test the package of a git revision")
     add("--fixed-in", metavar="REVISION", help="print only the cases that this revision passes")
+    add_package_options(parser)
     return parser.parse_args()
-
-
-def check_out(revision, folder):
-    folder.mkdir()
-    archive = subprocess.check_output(["git", "archive", revision, "django_pgjobs"], cwd=ROOT)
-    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    return folder
 
 
 def check_seed(seed, options, code, fixed_code):
@@ -60,13 +50,11 @@ def check_seed(seed, options, code, fixed_code):
 
 def main():
     options = parse_options()
-    # Exit through the cleanup that stops the server.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    with tempfile.TemporaryDirectory(prefix="pgjobs-model-") as folder:
-        code = options.revision and check_out(options.revision, Path(folder, "tested"))
-        fixed = options.fixed_in and check_out(options.fixed_in, Path(folder, "fixed"))
-        failed = sum(check_seed(one, options, code or CURRENT_CODE, fixed) for one in options.seed)
-    return int(bool(failed))
+    folder = begin_run("model")
+    code = copy_chosen_package(folder / "code", options)
+    fixed = options.fixed_in and copy_revision(folder / "fixed", options.fixed_in)
+    failed = sum(check_seed(seed, options, code, fixed) for seed in options.seed)
+    return end_run(folder, has_passed=not failed)
 
 
 if __name__ == "__main__":

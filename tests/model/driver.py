@@ -16,7 +16,6 @@ import hypothesis
 from django.core.management import call_command
 from hypothesis.stateful import run_state_machine_as_test
 
-import django_pgjobs
 from tests.model.cases import Disagreement, shorten
 from tests.seeds import ignore_source_constants
 
@@ -97,7 +96,7 @@ def main(seed=None, games=(), cases=(), shortens=False):
         events["calls"] += len(calls)
         if error:
             failed.append({"seed": seed, "game": game, **as_case(calls, error)})
-    return {"package": django_pgjobs.__path__[0], "events": events, "cases": failed}
+    return {"events": events, "cases": failed}
 
 
 if __name__ == "__main__":

@@ -6,44 +6,29 @@ import json
 import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
-from tests.combinations.run import CURRENT_CODE
-from tests.fixtures.workers import ROOT
-from tools.postgres import PostgresServer
-from tools.postgres_binaries import DEFAULT_VERSION
+from tests.rig.processes import ROOT
+from tests.rig.site import own_server
 
 
-def run_driver(code=CURRENT_CODE, driver="tests.model.driver", **arguments):
-    """Return the report of ``driver.main``. ``code`` is the folder that contains the package."""
-    version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
-    settings = {"fsync": False, "full_page_writes": False, "jit": False}
-    with (
-        tempfile.TemporaryDirectory(prefix="pgjobs-model-") as folder,
-        PostgresServer.ephemeral(version=version, settings=settings) as server,
-    ):
-        # Only the package goes on the path: another checkout has tests of its own.
-        package = Path(folder, "django_pgjobs")
-        package.symlink_to(code / "django_pgjobs")
+def run_driver(code=ROOT, driver="tests.model.driver", **arguments):
+    """Return the report of ``driver.main``. ``code`` is as for a site."""
+    with own_server(jit=False) as server:
         environment = os.environ | {
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.model.settings",
-            "PYTHONPATH": os.pathsep.join([folder, str(ROOT)]),
             "PYTHONHASHSEED": "0",
         }
         output = subprocess.check_output(
             [sys.executable, "-m", driver],
             input=json.dumps(arguments).encode(),
-            cwd=folder,
+            cwd=code,
             env=environment,
         )
-        report = json.loads(output)
-        assert package.samefile(report["package"]), f"the driver imported {report['package']}"
-    return report
+    return json.loads(output)
 
 
-def shortened(cases, code=CURRENT_CODE):
+def shortened(cases, code=ROOT):
     """Return the cases with as few calls as possible."""
     found = run_driver(code, cases=cases, shortens=True)["cases"] if cases else []
     return list({(case["seed"], case["game"]): case for case in cases + found}.values())

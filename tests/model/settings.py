@@ -4,20 +4,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import environ
-
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import DATABASES, INSTALLED_APPS
 from tests.suite_settings import known_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
 TIME_ZONE = "UTC"
-DATABASES = {"default": environ.Env().db_url("DATABASE_URL") | {"CONN_MAX_AGE": None}}
-INSTALLED_APPS = [
-    "django.contrib.auth",
-    "django.contrib.contenttypes",
-    "django_pgjobs",
-    "tests.model",
-]
+DATABASES = {"default": DATABASES["default"] | {"CONN_MAX_AGE": None}}
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.model"]
 LOGGING = {"version": 1, "loggers": {"django_pgjobs": {"level": "CRITICAL"}}}
 
 PGJOBS = {

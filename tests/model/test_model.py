@@ -6,7 +6,7 @@ import pytest
 
 from tests.model.cases import describe, shorten
 from tests.model.run import passed_by, run_driver, shortened
-from tests.releases.catalog import RELEASES, extract
+from tests.rig.packages import copy_release
 
 SEED = 1
 
@@ -64,8 +64,7 @@ def test_rare_games_agree_too():
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_bugs_that_the_next_release_fixed_are_found_in_an_old_one(tmp_path):
-    releases = {str(release): release for release in RELEASES}
-    old, fixed = (extract(releases[name], tmp_path / name) for name in ("9d67a33", "3188fa1"))
+    old, fixed = (copy_release(tmp_path / name, name) for name in ("9d67a33", "3188fa1"))
 
     cases = passed_by(fixed, run_driver(old, seed=SEED, games=list(range(1, 31)))["cases"])
 

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import signal
 import sys
-import tempfile
-from pathlib import Path
 
-from tests.model.__main__ import check_out
-from tests.model.run import CURRENT_CODE, run_driver
+from tests.model.run import run_driver
+from tests.rig.packages import add_package_options, copy_chosen_package
+from tests.rig.runs import begin_run, end_run
 
 
 def parse_options():
@@ -20,7 +18,7 @@ def parse_options():
     add("--only", type=int, nargs="+", metavar="PROGRAM", help="run only these programs")
     add("--quick", action="store_true", help="skip the jobs that have a fault at only one point")
     add("--fault", nargs="+", help="inject only these faults, such as crash or deploy")
-    add("--revision", help="test the package of a git revision")
+    add_package_options(parser)
     return parser.parse_args()
 
 
@@ -44,12 +42,10 @@ def check_seed(seed, options, code):
 
 def main():
     options = parse_options()
-    # Exit through the cleanup that stops the server.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    with tempfile.TemporaryDirectory(prefix="pgjobs-replays-") as folder:
-        code = options.revision and check_out(options.revision, Path(folder, "tested"))
-        failed = sum(check_seed(seed, options, code or CURRENT_CODE) for seed in options.seed)
-    return int(bool(failed))
+    folder = begin_run("replays")
+    code = copy_chosen_package(folder / "code", options)
+    failed = sum(check_seed(seed, options, code) for seed in options.seed)
+    return end_run(folder, has_passed=not failed)
 
 
 if __name__ == "__main__":

@@ -40,7 +40,7 @@ def main(seed, programs, singly=False, kinds=None):
             if differences_of(play):
                 cases.append(f"--seed {seed} --only {number}: {describe(shrunk(play))}")
                 break
-    return {"package": django_pgjobs.__path__[0], "runs": runs, "faults": faults, "cases": cases}
+    return {"runs": runs, "faults": faults, "cases": cases}
 
 
 if __name__ == "__main__":

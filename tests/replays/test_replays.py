@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.model.run import run_driver
-from tests.releases.catalog import RELEASES, extract
 from tests.replays.memory import run_in_memory
 from tests.replays.programs import Program, Statement, draw_program
+from tests.rig.packages import copy_release
 
 DRIVER = "tests.replays.driver"
 SEED = 1
@@ -38,9 +38,9 @@ def test_interrupted_workflows_take_the_same_path():
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
-    (release,) = [release for release in RELEASES if release.commit.startswith("3188fa1a")]
+    code = copy_release(tmp_path, "3188fa1a")
 
-    cases = run_driver(extract(release, tmp_path), DRIVER, seed=SEED, programs=[6, 12])["cases"]
+    cases = run_driver(code, DRIVER, seed=SEED, programs=[6, 12])["cases"]
 
     # A failed step ran again after the handler had gone past it.
     assert any("fails=" in case and "status as a job:  completed" in case for case in cases)
@@ -52,8 +52,8 @@ def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("fault", FOUND_BY)
 def test_the_known_bugs_between_steps_and_other_features_are_found(tmp_path, fault):
-    (release,) = [release for release in RELEASES if release.commit.startswith("90d97cfa")]
-    code, (program, sign) = extract(release, tmp_path), FOUND_BY[fault]
+    code = copy_release(tmp_path, "90d97cfa")
+    program, sign = FOUND_BY[fault]
 
     (case,) = run_driver(code, DRIVER, seed=SEED, programs=[program], kinds=[fault])["cases"]
 
