@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import shutil
-import signal
 import sys
-import tempfile
 from pathlib import Path
 
-from tests.combinations import ledger
+from tests import ledger
 from tests.combinations.report import count_events, describe, find_violations
-from tests.combinations.run import CURRENT_CODE, copy_package, play
+from tests.combinations.run import play
+from tests.rig.packages import add_package_options, copy_chosen_package
+from tests.rig.runs import begin_run, end_run
 
 
 def parse_options():
@@ -21,18 +20,14 @@ def parse_options():
     add("--scenarios", type=int, default=250, help="how many scenarios a run has")
     add("--only", type=int, nargs="+", metavar="SCENARIO", help="play only these scenarios")
     add("--examples", type=int, default=1, help="how many to print of each broken promise")
-    source = parser.add_mutually_exclusive_group().add_argument
-    source("--revision", help="test the package of a git revision")
-    source("--checkout", type=Path, default=CURRENT_CODE, help="test the package in this folder")
-    source(
-        "--recheck", type=Path, metavar="FOLDER", help="only check the ledger of an earlier run"
-    )
+    add("--recheck", type=Path, metavar="FOLDER", help="only check the ledger of an earlier run")
+    add_package_options(parser)
     return parser.parse_args()
 
 
 def check(folder, examples):
     """Print the verdict on the ledger in a folder; return whether all promises were kept."""
-    lines = ledger.read(folder)
+    lines = ledger.read(folder / ledger.NAME)
     seed = lines[0]["seed"]
     violations = find_violations(lines)
     counts = ", ".join(f"{count} {name}" for name, count in sorted(count_events(lines).items()))
@@ -46,21 +41,17 @@ def main():
     options = parse_options()
     if options.recheck:
         return int(not check(options.recheck, options.examples))
-    # Exit through the cleanup that stops the server and the workers.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-combinations-"))
-    copy_package(options, folder / "code")
+    folder = begin_run("combinations")
+    code = copy_chosen_package(folder / "code", options)
     failed = []
     for seed in options.seed:
         scenarios = options.only or range(1, options.scenarios + 1)
-        play(folder / str(seed), seed, scenarios, folder / "code")
+        play(folder / str(seed), seed, scenarios, code)
         if not check(folder / str(seed), options.examples):
             failed.append(seed)
     if failed:
-        print(f"Seeds {failed} failed. Their ledgers and logs are in {folder}/SEED.")
-    else:
-        shutil.rmtree(folder)
-    return int(bool(failed))
+        print(f"Seeds {failed} failed. Each has a subfolder.")
+    return end_run(folder, has_passed=not failed)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from django.db import DatabaseError, transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many, exceptions
 from django_pgjobs.models import ActiveJob
-from tests.combinations import ledger
+from tests import ledger
 
 #: Older revisions have neither ``if_started`` nor ``EnqueuedJob.outcome``.
 HAS_IF_STARTED = hasattr(exceptions, "JobAlreadyStarted")

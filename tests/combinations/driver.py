@@ -11,17 +11,17 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from time import monotonic, sleep
 
 import django
 from django.core.management import call_command
 from django.db import connection
 
-from tests.combinations import ledger
-from tests.combinations.plan import draw_scenario
-from tests.fixtures.workers import PATIENCE, Processes
+from tests import ledger
+from tests.combinations.plan import SEED, WORKER, draw_scenario
 from tests.reports.invariant import find_misreports, keep_ends
+from tests.rig.processes import PATIENCE
+from tests.rig.site import Site
 
 CONCURRENT_SCENARIOS = 6
 
@@ -29,21 +29,15 @@ CONCURRENT_SCENARIOS = 6
 class Workers:
     """Two workers and the maintenance process."""
 
-    def __init__(self, folder):
-        self.processes = Processes(
-            folder,
-            os.environ["DATABASE_URL"],
-            None,
-            environment={"DJANGO_SETTINGS_MODULE": os.environ["DJANGO_SETTINGS_MODULE"]},
-            code=folder,
-        )
+    def __init__(self, site):
+        self.site = site
         self.restarting = threading.Lock()
-        self.maintenance = self.processes.start("pgjobs_maintain")
+        self.maintenance = site.start("pgjobs_maintain")
         self.running = [self._start(), self._start()]
 
     def _start(self):
-        name = self.processes.environment[ledger.WORKER] = str(len(self.processes.started))
-        return name, self.processes.worker()
+        name = str(len(self.site.started))
+        return name, self.site.worker(variables={WORKER: name})
 
     def restart(self, number, *, gracefully):
         """Replace a worker, unless another one is being replaced."""
@@ -52,7 +46,7 @@ class Workers:
         try:
             name, worker = self.running.pop(number % len(self.running))
             sent = signal.SIGTERM if gracefully else signal.SIGKILL
-            ledger.write("signal", None, worker=name, signal=sent.name)
+            ledger.write("signal", worker=name, signal=sent.name)
             worker.send(sent)
             self.running.append(self._start())
         finally:
@@ -60,7 +54,7 @@ class Workers:
 
     def check_alive(self):
         for process in [self.maintenance, *(worker for _, worker in self.running)]:
-            assert process.popen.poll() is None, process.output()[-5000:]
+            assert process.poll() is None, process.output()[-5000:]
 
 
 def wait_for_jobs():
@@ -78,23 +72,21 @@ def wait_for_jobs():
         ledger.write("stuck", row.tenant_id, job=row.id, status=row.status, held_by=row.held_by)
 
 
-def check_reports(first_tenant):
+def check_reports(site, first_tenant):
     """Log each misreport for its job's scenario. Metrics have no job, and go to the first."""
-    folder = ledger.folder()
-    if found := find_misreports(connection.connection, folder):
-        tenants = {line.get("job"): line["tenant"] for line in ledger.read(folder)}
+    if found := find_misreports(connection.connection, site.folder):
+        tenants = {line.get("job"): line["tenant"] for line in ledger.read(site.ledger)}
         for one in found:
             ledger.write("misreport", tenants.get(one.report.subject, first_tenant), text=str(one))
 
 
 def main(numbers):
     django.setup()
-    import django_pgjobs
     from django_pgjobs.models import TenantConfig
     from tests.combinations.scenario import ScenarioPlayer
 
-    seed = os.environ[ledger.SEED]
-    ledger.write("run", None, seed=seed, path=str(Path(django_pgjobs.__file__).parent))
+    seed = os.environ[SEED]
+    ledger.write("run", seed=seed)
     call_command("migrate", verbosity=0)
     connection.cursor().execute("CREATE TABLE effects (tenant bigint, job bigint)")
     keep_ends(connection.connection)
@@ -106,13 +98,14 @@ def main(numbers):
                 tenant_id=scenario.tenant, max_concurrent_jobs=scenario.cap
             )
             ledger.write("cap", scenario.tenant, cap=scenario.cap)
-    workers = Workers(ledger.folder())
+    site = Site.for_driver()
+    workers = Workers(site)
     players = [ScenarioPlayer(scenario, workers) for scenario in scenarios]
     with ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
         list(pool.map(ScenarioPlayer.play, players))
     workers.check_alive()
     wait_for_jobs()
-    check_reports(scenarios[0].tenant)
+    check_reports(site, scenarios[0].tenant)
     for player in players:
         player.observe()
     with connection.cursor() as cursor:

@@ -1,5 +1,6 @@
 """What the ledger proves about the jobs of one scenario.
 
+A line about an operation has ``began``, so the operation took effect between that and ``at``.
 The ledger does not have the instant of a commit or a claim, only times before and after it. Each
 attribute below says which of the two it is. A check reports a violation only if every timing
 within those bounds breaks the promise, so a slow machine finds less but raises no false alarm.

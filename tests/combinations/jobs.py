@@ -5,20 +5,21 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from datetime import timedelta
-from pathlib import Path
 from time import sleep
 
 from django.db import connection
 
 import django_pgjobs
 from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
-from tests.combinations import ledger
+from tests import ledger
 from tests.combinations.client import Client
 from tests.combinations.plan import (
     DEBOUNCE,
     EXHAUSTED_FOR,
     LIMITS,
+    SEED,
     SPAWNED,
+    WORKER,
     Call,
     Request,
     Spec,
@@ -43,12 +44,12 @@ ERRORS = {
 
 def release(tenant, *, forever=False):
     """Let the handlers of a tenant that are holding now continue, or all future ones too."""
-    ledger.append(f"marks/{'open' if forever else 'releases'} {tenant}", ".")
+    ledger.append(_mark(f"{'open' if forever else 'releases'} {tenant}"), ".")
 
 
 def _count(mark):
     with suppress(FileNotFoundError):
-        return Path(os.environ[ledger.FOLDER], "marks", mark).stat().st_size
+        return _mark(mark).stat().st_size
     return 0
 
 
@@ -63,6 +64,10 @@ def _hold(context, on_cancel):
             return True
         sleep(0.02)
     return False
+
+
+def _mark(name):
+    return ledger.folder() / "marks" / name
 
 
 def _note(event, context, **fields):
@@ -83,7 +88,7 @@ def _start(context):
         kind=context.name,
         label=arguments["label"],
         account=arguments.get("account"),
-        worker=os.environ[ledger.WORKER],
+        worker=os.environ[WORKER],
     )
 
 
@@ -110,7 +115,7 @@ def _add_effect(context):
 def _work(context):
     """Do the work of one job; return the error to end it with, or None."""
     arguments = context.arguments
-    calls = ledger.append(f"marks/calls {context.id}", ".")
+    calls = ledger.append(_mark(f"calls {context.id}"), ".")
     endings = arguments["endings"]
     ending = endings[calls - 1] if calls <= len(endings) else "return"
     limits = KINDS[context.name].limits
@@ -208,5 +213,5 @@ def _declare(kind):
     )(_handler_of(kind))
 
 
-KINDS = {kind.name: kind for kind in [SPAWNED, *draw_kinds(os.environ[ledger.SEED])]}
+KINDS = {kind.name: kind for kind in [SPAWNED, *draw_kinds(os.environ[SEED])]}
 JOBS = {name: _declare(kind) for name, kind in KINDS.items()}

@@ -10,6 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from random import Random
 
+#: Environment variables: the seed of a run, and the name of a worker process.
+SEED = "PGJOBS_COMBINATIONS_SEED"
+WORKER = "PGJOBS_COMBINATIONS_WORKER"
+
 #: Each tenant has these limits for itself. The values are arguments of ``Limit``.
 LIMITS = {
     "one": {"concurrency": 1},

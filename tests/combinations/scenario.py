@@ -17,7 +17,7 @@ from django.db import connection
 import django_pgjobs
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
-from tests.combinations import ledger
+from tests import ledger
 from tests.combinations.client import Client, pick
 from tests.combinations.jobs import JOBS, release
 from tests.combinations.plan import Request

@@ -5,23 +5,14 @@ from __future__ import annotations
 import os
 from datetime import timedelta
 
-import environ
-
-from tests.combinations.ledger import SEED
-from tests.combinations.plan import draw_kinds
+from tests.combinations.plan import SEED, draw_kinds
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import DATABASES, INSTALLED_APPS
 from tests.suite_settings import known_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
 TIME_ZONE = "UTC"
-DATABASES = {"default": environ.Env().db_url("DATABASE_URL") | {"CONN_MAX_AGE": None}}
-INSTALLED_APPS = [
-    "django.contrib.auth",
-    "django.contrib.contenttypes",
-    "django_pgjobs",
-    "tests.combinations",
-    "tests.reports",
-]
+DATABASES = {"default": DATABASES["default"] | {"CONN_MAX_AGE": None}}
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.combinations", "tests.reports"]
 
 PGJOBS = {
     **known_settings(),

@@ -7,7 +7,7 @@ import pytest
 from tests.combinations.plan import Event, draw_scenario
 from tests.combinations.report import count_events, describe, find_violations
 from tests.combinations.run import play
-from tests.releases.catalog import RELEASES, extract
+from tests.rig.packages import copy_release
 
 SEED = 1
 #: The last one is the first that stops a worker.
@@ -31,8 +31,7 @@ def test_random_combinations_keep_the_promises(tmp_path):
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
-    (release,) = [release for release in RELEASES if str(release) == "83bd9a3"]
-    code = extract(release, tmp_path / "code")
+    code = copy_release(tmp_path / "code", "83bd9a3")
 
     lines = play(tmp_path / "run", SEED, range(1, 101), code)
 

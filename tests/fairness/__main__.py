@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import shutil
-import signal
 import sys
-import tempfile
-from pathlib import Path
 
-from tests.combinations.run import CURRENT_CODE, copy_package
 from tests.fairness.run import player
 from tests.fairness.trials import TRIALS, run_trial
+from tests.rig.packages import add_package_options, copy_chosen_package
+from tests.rig.runs import begin_run, end_run
 
 
 def parse_options():
@@ -20,9 +17,7 @@ def parse_options():
     add("--seed", type=int, nargs="+", default=[1], help="run each trial once for each seed")
     add("--only", nargs="+", choices=TRIALS, default=list(TRIALS), help="run only these trials")
     add("--verbose", action="store_true", help="also print the figures that are within bounds")
-    source = parser.add_mutually_exclusive_group().add_argument
-    source("--revision", help="test the package of a git revision")
-    source("--checkout", type=Path, default=CURRENT_CODE, help="test the package in this folder")
+    add_package_options(parser)
     return parser.parse_args()
 
 
@@ -45,20 +40,15 @@ def check(name, seed, play, *, is_verbose):
 
 def main():
     options = parse_options()
-    # Exit through the cleanup that stops the server and the workers.
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
-    folder = Path(tempfile.mkdtemp(prefix="pgjobs-fairness-"))
-    copy_package(options, folder / "code")
-    with player(folder, folder / "code") as play:
+    folder = begin_run("fairness")
+    with player(folder, copy_chosen_package(folder / "code", options)) as play:
         results = [
             check(name, seed, play, is_verbose=options.verbose)
             for seed in options.seed
             for name in options.only
         ]
     print(f"{sum(results)} of {len(results)} trials passed.")
-    if all(results):
-        shutil.rmtree(folder)
-    return int(not all(results))
+    return end_run(folder, has_passed=all(results))
 
 
 if __name__ == "__main__":

@@ -7,44 +7,40 @@ from __future__ import annotations
 
 import os
 import re
-import signal
 from collections import defaultdict
+from dataclasses import replace
+from pathlib import Path
 from time import monotonic, sleep
 
 import django
 from django.db import transaction
 
-from tests.combinations import ledger
-from tests.fairness.workload import load_workload
-from tests.fixtures.workers import Processes
+from tests import ledger
+from tests.fairness.workload import LAST_RELEASE, load_workload
+from tests.rig.site import Site
 
 
-class Site:
+class Workers:
     """The workers and the maintenance process."""
 
     def __init__(self, workload):
         self.options = ["--concurrency", str(workload.slots), *workload.flags]
-        self.new, old = map(self._processes, [ledger.folder(), ledger.folder() / "old"])
-        self.maintenance = self.new.maintenance()
+        self.site = Site.for_driver()
+        old = replace(self.site, code=Path(os.environ[LAST_RELEASE]))
+        self.maintenance = self.site.maintenance()
         self.workers = [
-            (old if number < workload.old_workers else self.new).worker(*self.options)
+            (old if number < workload.old_workers else self.site).worker(*self.options)
             for number in range(workload.workers)
         ]
 
-    def _processes(self, code):
-        environment = {"DJANGO_SETTINGS_MODULE": os.environ["DJANGO_SETTINGS_MODULE"]}
-        return Processes(
-            code, os.environ["DATABASE_URL"], None, environment=environment, code=code
-        )
-
     def deploy(self):
-        self.workers.pop().send(signal.SIGTERM)
-        self.workers.append(self.new.worker(*self.options))
+        self.workers.pop().terminate()
+        self.workers.append(self.site.worker(*self.options))
 
     def check_health(self):
         for process in [self.maintenance, *self.workers]:
             output = process.output()
-            assert process.popen.poll() is None, output[-5000:]
+            assert process.poll() is None, output[-5000:]
             assert not (errors := re.findall(".*(?:deadlock|failed, will retry).*", output)), (
                 errors
             )
@@ -61,10 +57,10 @@ def enqueue(numbers):
         requests.append(options.prepare(number=number, key=job.key, cost=job.cost))
     with transaction.atomic():
         enqueue_many(requests)
-    ledger.write("enqueued", None, jobs=numbers)
+    ledger.write("enqueued", jobs=numbers)
 
 
-def produce(workload, site):
+def produce(workload, workers):
     arrivals = defaultdict(list)
     for number, job in enumerate(workload.jobs):
         arrivals[job.after, job.delay].append(number)
@@ -84,7 +80,7 @@ def produce(workload, site):
             enqueue([number for arrival in due for number in arrivals.pop(arrival)])
         if starts >= workload.deploy_after and not has_deployed:
             has_deployed = True
-            site.deploy()
+            workers.deploy()
         sleep(0.02)
 
 
@@ -96,10 +92,10 @@ def main():
     for tenant, cap in workload.caps.items():
         TenantConfig.objects.create(tenant_id=tenant, max_concurrent_jobs=cap)
     (ledger.folder() / "starts").touch()
-    site = Site(workload)
-    produce(workload, site)
-    ledger.write("over", None)
-    site.check_health()
+    workers = Workers(workload)
+    produce(workload, workers)
+    ledger.write("over")
+    workers.check_health()
 
 
 if __name__ == "__main__":

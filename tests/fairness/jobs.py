@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from math import inf
 
 from django_pgjobs import Breaker, Limit, job
-from tests.combinations import ledger
+from tests import ledger
 from tests.fairness.workload import load_workload
 
 
@@ -16,10 +16,10 @@ from tests.fairness.workload import load_workload
 def recorded(*numbers):
     """Record one handler call for these jobs, and yield how long it takes."""
     jobs = [load_workload().jobs[number] for number in numbers]
-    ledger.write("start", None, jobs=numbers)
-    ledger.append("starts", ".")
+    ledger.write("start", jobs=numbers)
+    ledger.append(ledger.folder() / "starts", ".")
     yield jobs[0].seconds
-    ledger.write("end", None, jobs=numbers)
+    ledger.write("end", jobs=numbers)
     if any(planned.fails for planned in jobs):
         raise ConnectionError
 

@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 from math import inf
 
-from tests.combinations import ledger
+from tests import ledger
 from tests.fairness.workload import Job
 
 
@@ -34,7 +34,7 @@ class Record:
         self.enqueued_at = {}
         self.started_at = dict.fromkeys(workload.jobs, inf)
         running = {}
-        for line in sorted(ledger.read(folder), key=lambda line: line["at"]):
+        for line in sorted(ledger.read(folder / ledger.NAME), key=lambda line: line["at"]):
             jobs = [workload.jobs[number] for number in line.get("jobs", ())]
             self.until = line["at"]
             match line["event"]:

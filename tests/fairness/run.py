@@ -2,56 +2,43 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import count
 
 import psycopg
 
-from tests.combinations import ledger
-from tests.combinations.run import CURRENT_CODE, own_server, run_driver
 from tests.fairness.record import Record
-from tests.fixtures.workers import ROOT
-from tests.releases.catalog import RELEASES, extract
+from tests.fairness.workload import LAST_RELEASE
+from tests.releases.catalog import RELEASES
+from tests.rig.packages import copy_release
+from tests.rig.processes import ROOT
+from tests.rig.site import Site, own_server
 
 
 @contextmanager
-def player(root, code=CURRENT_CODE):
+def player(root, code=ROOT):
     """Yield a function that plays a workload in a new folder of ``root``, and returns a Record."""
     numbers = count(1)
+    release = root / "release"
+    environment = {"DJANGO_SETTINGS_MODULE": "tests.fairness.settings", LAST_RELEASE: str(release)}
+
+    def site_of(folder, database):
+        return Site(folder, server.url(database), environment=environment, code=code)
 
     def play(workload):
-        number = next(numbers)
-        folder = root / str(number)
-        _link_package(folder, code)
-        if workload.old_workers:
-            if not (root / "release").exists():
-                extract(RELEASES[-1], root / "release")
-            _link_package(folder / "old", root / "release")
+        folder = root / str(next(numbers))
+        folder.mkdir()
         workload.save(folder)
-        environment = os.environ | {
-            "DJANGO_SETTINGS_MODULE": "tests.fairness.settings",
-            "PYTHONPATH": str(ROOT),
-            ledger.FOLDER: str(folder),
-        }
-        if number == 1:
-            admin.execute("CREATE DATABASE migrated")
-            environment["DATABASE_URL"] = server.url("migrated")
-            command = [sys.executable, "-m", "django", "migrate", "--verbosity", "0"]
-            subprocess.run(command, cwd=folder, env=environment, check=True)
+        if workload.old_workers and not release.exists():
+            copy_release(release, RELEASES[-1].commit)
         admin.execute("DROP DATABASE IF EXISTS site WITH (FORCE)")
         admin.execute("CREATE DATABASE site TEMPLATE migrated")
-        environment["DATABASE_URL"] = server.url("site")
-        run_driver("tests.fairness.driver", folder, environment)
+        site_of(folder, "site").drive("tests.fairness.driver")
         return Record(workload, folder)
 
     with own_server() as server, psycopg.connect(server.url(), autocommit=True) as admin:
+        admin.execute("CREATE DATABASE migrated")
+        with closing(site_of(root, "migrated")) as site:
+            # Our own settings need a workload.
+            site.run("migrate", "--settings", "tests.rig.settings")
         yield play
-
-
-def _link_package(folder, code):
-    """Make the processes that start in a folder import this copy of the package."""
-    folder.mkdir()
-    (folder / "django_pgjobs").symlink_to(code / "django_pgjobs")

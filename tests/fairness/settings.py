@@ -2,18 +2,9 @@
 
 from __future__ import annotations
 
-import environ
-
+from tests.rig.settings import *  # noqa: F403
+from tests.rig.settings import INSTALLED_APPS
 from tests.suite_settings import known_settings
 
-SECRET_KEY = "for-tests-only"
-USE_TZ = True
-DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
-INSTALLED_APPS = [
-    "django.contrib.auth",
-    "django.contrib.contenttypes",
-    "django_pgjobs",
-    "tests.fairness",
-]
-
+INSTALLED_APPS = [*INSTALLED_APPS, "tests.fairness"]
 PGJOBS = known_settings()

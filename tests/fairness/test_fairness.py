@@ -6,7 +6,7 @@ import pytest
 
 from tests.fairness.run import player
 from tests.fairness.trials import run_trial
-from tests.releases.catalog import RELEASES, extract
+from tests.rig.packages import copy_release
 
 SEED = 2
 
@@ -24,7 +24,5 @@ def test_limits_give_all_that_they_allow(tmp_path):
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("name", ["budget", "two_limits", "costly_jobs", "priorities"])
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path, name):
-    (release,) = [release for release in RELEASES if str(release) == "d72e901"]
-
-    with player(tmp_path, extract(release, tmp_path / "code")) as play:
+    with player(tmp_path, copy_release(tmp_path / "code", "d72e901")) as play:
         assert broken(name, play)

@@ -8,7 +8,10 @@ from functools import cache
 from math import inf
 from pathlib import Path
 
-from tests.combinations import ledger
+from tests import ledger
+
+#: The environment variable with the folder in which old workers run.
+LAST_RELEASE = "PGJOBS_FAIRNESS_RELEASE"
 
 PERIODS = {"per_second": 1, "per_minute": 60, "per_hour": 3600, "per_day": 86_400}
 
