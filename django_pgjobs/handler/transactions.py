@@ -5,21 +5,37 @@ Our *record* is the write that stores the job's outcome or the step's result.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import logging
+import re
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from django.db import OperationalError, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, OperationalError, connections, transaction
 
+from ..conf import get_settings
+from ..store.connections.execute_wrappers import Execute, as_text
 from ..store.outages import is_unavailable
-from .stray_writes import warning_of_stray_writes
 
 if TYPE_CHECKING:
     from .context import JobContext
 
 #: One in this many conflicts counts as a failure, so that a job that always conflicts ends.
 _CONFLICTS_PER_COUNTED_FAILURE: Final = 10
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+_WRITE: Final = re.compile(
+    # Some tools put a comment first.
+    r"(?:\s|/\*.*?\*/|--[^\n]*\n)*+"
+    # With a WITH clause, a write follows a parenthesis. The UPDATE of FOR UPDATE doesn't.
+    r"(?:with\b.*?[()]\s*)?(?:insert|update|delete|merge)\s",
+    re.IGNORECASE | re.DOTALL,
+)
+
+#: The names of the jobs that this process has warned of.
+_warned: Final[set[str]] = set()
 
 
 @dataclass(slots=True)
@@ -37,7 +53,7 @@ class HandlerTransaction:
         # Inside a test's transaction, the hooks run later or never.
         is_outermost = not connections[alias].in_atomic_block
         # The warning ends before the commit, because a commit hook may write to any database.
-        with transaction.atomic(using=alias), warning_of_stray_writes(self.context.name, alias):
+        with transaction.atomic(using=alias), _warning_of_stray_writes(self.context.name, alias):
             if is_outermost:
                 # Register a commit hook that tells us whether the commit has succeeded.
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
@@ -65,3 +81,47 @@ class HandlerTransaction:
             and self.context.max_attempts > 1
             and self.context.claims % _CONFLICTS_PER_COUNTED_FAILURE != 0
         )
+
+
+@contextmanager
+def _warning_of_stray_writes(job_name: str, shard: str) -> Iterator[None]:
+    """Warn if this thread writes to the default database, during a transaction on ``shard``.
+
+    The ORM doesn't follow a job to its shard. Once a tenant is routed to one, its handlers' writes
+    commit outside the job's transaction, and each retry repeats them. Some such writes are
+    deliberate, so this only logs.
+    """
+    if shard == DEFAULT_DB_ALIAS or not get_settings().shards or job_name in _warned:
+        yield
+        return
+    connection = connections[DEFAULT_DB_ALIAS]
+
+    def watch(
+        execute: Execute, sql: Any, params: Any, many: bool, context: Mapping[str, Any]
+    ) -> Any:
+        result = execute(sql, params, many, context)
+        is_postgresql = connection.vendor == "postgresql"
+        if _WRITE.match(as_text(connection.connection, sql) if is_postgresql else str(sql)):
+            _warn_once(job_name, shard)
+        return result
+
+    # Not execute_wrapper(), which pops the last wrapper: a library may append one on connecting.
+    wrappers = connection.execute_wrappers
+    try:
+        wrappers.insert(0, watch)
+        yield
+    finally:
+        wrappers[:] = [wrapper for wrapper in wrappers if wrapper is not watch]
+
+
+def _warn_once(job_name: str, shard: str) -> None:
+    if job_name in _warned:
+        return
+    _warned.add(job_name)
+    logger.warning(
+        "The job %s wrote to the database 'default', but atomic=True only covers its shard, %r. "
+        "A failure doesn't roll that write back, and a retry repeats it. Unless that is intended, "
+        "write with using(context.database).",
+        job_name,
+        shard,
+    )

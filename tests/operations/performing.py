@@ -18,7 +18,6 @@ from django_pgjobs.operations.actions import (
     limits,
     moves,
     mutes,
-    pause_ends,
     priorities,
     queues,
     reassignments,
@@ -114,7 +113,7 @@ ACTS = {
     "pause": lambda who: actions.pause(who, "email"),
     "change_pause": lambda who: (
         factories.PausedQueueFactory(queue_name="later")
-        and pause_ends.change_pause(who, "later", until=None)
+        and queues.change_pause(who, "later", until=None)
     ),
     "resume": lambda who: (
         factories.PausedQueueFactory(queue_name="bulk") and actions.resume(who, "bulk")

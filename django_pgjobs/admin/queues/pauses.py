@@ -17,7 +17,7 @@ from ...models import QueueConfig
 from ...monitoring.status.problems import COUNT_AT_MOST, format_job_count
 from ...operations import actions
 from ...operations.access.actors import User
-from ...operations.actions.pause_ends import change_pause
+from ...operations.actions.queues import change_pause
 from ...shards import on_shard
 from ...store.monitoring.queues import QueueState, read_queues
 from ...store.monitoring.statistics import read_history

@@ -3,7 +3,7 @@
 A job's *key* is its ``idempotency_key``, which may be derived from its ``unique_by`` arguments. By
 default, an enqueue whose key is taken returns the unfinished job that has it. A *key policy*
 changes that. ``make_unique`` sets both while a job's row is built. ``write_by_policy`` then passes
-each *request*, which is one job of an enqueue, to the module for its policy.
+each *request*, which is one job of an enqueue, to the function for its policy.
 
 A job that waits for other jobs, its *parents*, is a duplicate only of one with the same parents.
 Its ``idempotency_key`` therefore includes them, as in "report-7 after success:41". The plain key
@@ -24,16 +24,17 @@ from ...exceptions import InvalidOption
 from ...handler.reruns import meta_with_requested_start
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
-from ..enqueue_requests import EnqueueRequest, job_rows
+from ...store.keys import lock_debounced, share_keys
+from ..enqueue_requests import EnqueueRequest, at_position, job_rows, unresolved
 from ..guards.unapplied import warn_if_replace_ignored_options, warn_unapplied
-from ..inserting import insert_or_find, protect_returned_jobs
+from ..inserting import insert_or_find, protect_returned_jobs, with_shared_key
 from ..meta import meta_for_replacement
 from ..options import EnqueueOptions
-from .debounce import enqueue_debounced
+from .former_names import lookups_for_all_names
 from .hidden_duplicates import check_for_hidden_duplicates
 from .key_order import in_key_order
 from .relative_expiry import meta_with_expiry
-from .replacement import replacing_writer
+from .replacement import replace_arguments, replacing_writer
 from .throttle import enqueue_throttled
 
 logger = logging.getLogger("django_pgjobs")
@@ -194,7 +195,7 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     in_key_order(connection, dependents, insert_or_find)
     in_key_order(connection, plain_or_replacing, replacing_writer(connection))
     enqueue_throttled(connection, throttled)
-    enqueue_debounced(connection, debounced)
+    _enqueue_debounced(connection, debounced)
 
     replacing = [request for request in plain_or_replacing if request.job.key_policy]
     protect_returned_jobs(connection, replacing + debounced)
@@ -275,3 +276,36 @@ def _copy_results_back(merged: dict[EnqueueRequest, EnqueueRequest]) -> None:
             request.resolve(handle.id, "replaced")
         else:
             request.resolve(handle.id, "found")
+
+
+def _enqueue_debounced(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> None:
+    """Update the waiting jobs and insert the rest. The requests' keys must be distinct.
+
+    This never waits for another transaction. If the waiting job is locked, a second job is
+    inserted, so there may be an extra run but never a missed one. The statement ``replace_jobs``
+    computes the new start time, in ``store/replacement.sql``.
+
+    Needs an open transaction. The caller then assigns the jobs their positions in their groups.
+    """
+    if not requests:
+        return
+    # Lock the waiting job of each key, under the job's current and former names, and update it.
+    lookups = lookups_for_all_names(requests)
+    locked = lock_debounced(connection, [lookup.job for lookup in lookups])
+    changes = {}
+    for position, job_id in locked.items():
+        lookup = at_position(lookups, position)
+        lookup.request.resolve(job_id, "replaced")
+        changes[job_id] = lookup.job
+    if changes:
+        replace_arguments(connection, changes)
+        # Record their keys outside the unique index, as for the new jobs below.
+        share_keys(connection, changes)
+
+    to_insert = unresolved(requests)
+    for request in to_insert:
+        # The key stays out of the unique index, because a running or locked job may have it too.
+        request.job = with_shared_key(request.job)
+    insert_or_find(connection, to_insert)
