@@ -1,9 +1,9 @@
 """The job context: what a handler can see and do during its attempt.
 
-The public members of ``JobContext`` are for handlers and middleware. It inherits ``write`` from
-writing.py, and ``step`` and the waits from steps/methods.py. Its private fields are the attempt's
-state, which it shares with the worker and the steps. What only they may do with a context is in
-the functions below the class, so that it doesn't become part of the API.
+The public members of ``JobContext`` are for handlers and middleware. It inherits ``step`` and the
+waits from steps/methods.py. Its private fields are the attempt's state, which it shares with the
+worker and the steps. What only they may do with a context is in the functions below the class, so
+that it doesn't become part of the API.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from ..utils.parsing.tenants import TenantKey
 from .cursors import load_cursor, store_cursor
 from .encryption import LOG, should_encrypt_values
 from .logs import AttemptLog
-from .output import Output, OutputSink
+from .output import START, Output, OutputSink, Section
 from .persistence import retry_through_outage
-from .progress import Progress
+from .progress import Progress, evaluate_text
 from .queued_mail import QueuedMail, forget_mail
 from .reruns import RerunState
 from .results import load_parents
@@ -42,7 +42,6 @@ from .steps.methods import BaseJobContext
 from .steps.values import name_problem
 from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
 from .uids import derive_uid
-from .writing import BaseWriter
 
 
 class StopReason(IntEnum):
@@ -57,7 +56,7 @@ class StopReason(IntEnum):
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
-class JobContext(BaseWriter, BaseJobContext):
+class JobContext(BaseJobContext):
     """The current attempt of a job, as passed to its handler.
 
     When you call an external system, use ``uid`` as the idempotency key. Pass ``claims`` as a
@@ -184,6 +183,43 @@ class JobContext(BaseWriter, BaseJobContext):
     def _is_skipped(self, name: str) -> bool:
         """Return whether ``skip_unfinished_steps`` has covered the step with this name."""
         return self._skips_all_steps or name in self._skipped_steps
+
+    def write(self, text: str) -> None:
+        """Append text to the job's live output. It never blocks, so async code can call it too.
+
+        Text beyond 1,000,000 characters is dropped. A retry starts the output over, but a workflow
+        keeps the text up to its last finished step.
+
+        Raises:
+            TypeError: The text is not a string.
+        """
+        text = text if type(text) is str else evaluate_text(text, "Output")
+        self._timeout_extension.note_progress()
+        if (section := self._section()) and (output := self._open_output()):
+            output.write(section, text)
+
+    def flush(self) -> None:
+        """Do nothing: the worker saves output by itself. ``print(flush=True)`` calls this."""
+
+    def discard_output(self) -> None:
+        """Delete the text so far, before a fallback writes its own. Readers get ``is_restart``.
+
+        Inside a step, it deletes that step's text. Between steps, it deletes the text since the
+        last step, and that of all failed steps. Like ``write``, it never blocks.
+
+        Raises:
+            RuntimeError: This attempt has already discarded 10,000,000 characters.
+        """
+        if (section := self._section()) and (output := self._open_output()):
+            output.discard(section)
+            if self._journal and not section.in_step:
+                for position in list(self._journal.failed_positions):
+                    output.discard(Section(position, in_step=True))
+
+    def _section(self) -> Section | None:
+        if self._journal is None:
+            return START
+        return self._journal.section(is_foreign_thread=self._is_foreign_thread())
 
     def _open_output(self) -> Output | None:
         return self._output or open_output(self)

@@ -24,7 +24,7 @@ from ..conf import get_settings, get_shards
 from ..handler.chunks import ChunkedJob
 from ..handler.context import running_job
 from ..handler.queued_mail import queued_mail
-from ..handler.steps.records import calling_step
+from ..handler.steps.journal import calling_step
 from ..producer.transactions import has_transaction
 from .options import choose_options
 from .serialization import describe_attributes, has_custom_rendering

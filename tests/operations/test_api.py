@@ -15,7 +15,7 @@ from django_pgjobs import Limit, get_job, models, operations
 from django_pgjobs.exceptions import InvalidHandler, OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.operations import Pace, Person, UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.operations import Pace, Person, UnfinishedFilter, UnsuccessfulFilter, api
 from django_pgjobs.operations.bulk import work_on
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -200,7 +200,8 @@ def new_entries(name, **user):
 
 
 def test_every_function_is_exported_and_covered():
-    functions = {name for name, value in vars(operations).items() if inspect.isfunction(value)}
+    members = inspect.getmembers(api, inspect.isfunction)
+    functions = {name for name, function in members if function.__module__ == api.__name__}
 
     assert functions == {*CHANGES, "count_matching", "inspect_job", "preview_bulk_action"}
     assert functions <= set(operations.__all__)

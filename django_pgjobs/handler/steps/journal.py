@@ -27,6 +27,7 @@ import time
 from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from enum import Enum, auto
@@ -47,7 +48,7 @@ from ..timeouts import has_timed_out
 from . import branches
 from .branches import Branches, Deferred, Rank, deferrable, may_defer
 from .failures import rebuild_with_stand_in
-from .records import Records, calling_step, enclosing_step, submitting_step
+from .records import Records
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
 
@@ -66,6 +67,31 @@ _TIME_MARGIN: Final = 1.5
 
 #: These halt the attempt even if the handler tries the same step again.
 _ALWAYS_HALTING: Final = (StepError, Suspended)
+
+#: The name of the step whose function is running.
+enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
+
+#: In an executor's thread, the step that submitted the call, or "" for the handler itself.
+submitting_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
+
+
+def calling_step() -> str | None:
+    """Return the name of the step that the caller works for, also in an executor's thread."""
+    return enclosing_step.get() or submitting_step.get() or None
+
+
+def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
+    """Wrap a call for another thread, so that its output belongs to the caller's step."""
+    name = enclosing_step.get() or ""
+
+    def run() -> T:
+        token = submitting_step.set(name)
+        try:
+            return call()
+        finally:
+            submitting_step.reset(token)
+
+    return run
 
 
 class _FailureState(Enum):

@@ -14,7 +14,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -47,31 +46,6 @@ _RESET_PAUSE: Final = 0.01
 
 #: Failures are stored with details until all steps take this many bytes. The rest is for results.
 _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
-
-#: The name of the step whose function is running.
-enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
-
-#: In an executor's thread, the step that submitted the call, or "" for the handler itself.
-submitting_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
-
-
-def calling_step() -> str | None:
-    """Return the name of the step that the caller works for, also in an executor's thread."""
-    return enclosing_step.get() or submitting_step.get() or None
-
-
-def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
-    """Wrap a call for another thread, so that its output belongs to the caller's step."""
-    name = enclosing_step.get() or ""
-
-    def run() -> T:
-        token = submitting_step.set(name)
-        try:
-            return call()
-        finally:
-            submitting_step.reset(token)
-
-    return run
 
 
 class Records:
