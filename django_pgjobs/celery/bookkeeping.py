@@ -21,9 +21,10 @@ its chain. If that send joined the transaction, it would never commit. So the wo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from django.db import connections
@@ -35,6 +36,7 @@ from ..adapters.django_tests import is_test_run
 from ..conf import get_shards
 from ..handler.context import JobContext, claimed_meta, running_job
 from ..handler.persistence import is_in_transaction
+from ..store.celery_tasks import read_transaction_id
 from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
 from .messages import find_task_id
 
@@ -149,6 +151,33 @@ def as_django_connection(connection: BaseDatabaseWrapper) -> Iterator[None]:
         yield
     finally:
         connections[connection.alias] = previous
+
+
+@dataclass(frozen=True, slots=True)
+class UncommittedKeys:
+    """Remembers what the open transaction has written, which other connections can't see yet.
+
+    The keys are kept in an ``attribute`` of its connection. Django reports no rollback, so only
+    the server can tell whether the transaction is the same.
+    """
+
+    attribute: str
+
+    def add(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> None:
+        """Remember keys in a transaction that has written something."""
+        current = read_transaction_id(connection)
+        transaction_id, written_keys = getattr(connection, self.attribute, (None, set[str]()))
+        if transaction_id != current:
+            written_keys = set()
+        written_keys.update(keys)
+        setattr(connection, self.attribute, (current, written_keys))
+
+    def has_any(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> bool:
+        """Return whether the open transaction has any of the keys. Unknown keys cost no query."""
+        transaction_id, written_keys = getattr(connection, self.attribute, (None, set[str]()))
+        if written_keys.isdisjoint(keys):
+            return False
+        return transaction_id == read_transaction_id(connection)
 
 
 def _may_use_django_connection(django_connection: BaseDatabaseWrapper) -> bool:

@@ -20,11 +20,11 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from contextvars import copy_context
-from functools import cache, partial
+from functools import cache
 from itertools import count, islice
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any, Final, TypeVar
 
 from django.db import close_old_connections, connections
@@ -36,7 +36,6 @@ from ..conf import get_shards
 from ..handler.context import running_job
 from ..handler.persistence import retry_through_outage, retry_write
 from ..store.connections.poolers import is_direct
-from .shared_connections import SharedConnections
 
 T = TypeVar("T")
 
@@ -50,6 +49,16 @@ _SENDER_NAME: Final = "pgjobs-celery"
 #: The retry policy that only replaces a stale connection.
 ONE_RETRY: Final = {"max_retries": 1}
 
+SHARED_AT_MOST: Final = 4
+
+#: Seconds after which a caller stops waiting and opens another connection. Those in use may all
+#: be waiting for a lock that the caller's own transaction holds.
+_LONGEST_WAIT: Final = 2.0
+
+#: Seconds that a connection may be idle. It is closed within twice this time, which is less than
+#: the five seconds for which DROP DATABASE waits for other sessions.
+_LINGER: Final = 2.0
+
 
 class _KeptConnections(threading.local):
     """The connections that a worker's child process keeps open, and when each was last used."""
@@ -59,10 +68,82 @@ class _KeptConnections(threading.local):
         self.by_alias: dict[str, tuple[BaseDatabaseWrapper, float]] = {}
 
 
+class _SharedConnections:
+    """A few connections that all threads and greenlets of a process take turns on."""
+
+    def __init__(self, alias: str) -> None:
+        self._alias = alias
+        self._pid = os.getpid()
+        self._permits = threading.Semaphore(SHARED_AT_MOST)
+        # Reentrant, because Celery stores results in signal handlers.
+        self._lock = threading.RLock()
+        #: When each idle connection was returned, in that order.
+        self._idle: dict[BaseDatabaseWrapper, float] = {}
+        self._is_closer_running = False
+
+    @contextmanager
+    def borrow(self) -> Iterator[BaseDatabaseWrapper]:
+        """Lend a connection. After an exception, it is never lent again."""
+        has_permit = self._permits.acquire(timeout=_LONGEST_WAIT)
+        try:
+            connection = self._take()
+            try:
+                yield connection
+            except BaseException:
+                connection.close()
+                # If the server has restarted, each idle connection is broken too, and would use up
+                # one of the caller's retries.
+                self._close_idle(0)
+                raise
+            self._put_back(connection)
+        finally:
+            if has_permit:
+                self._permits.release()
+
+    def _take(self) -> BaseDatabaseWrapper:
+        with self._lock:
+            if self._idle:
+                return self._idle.popitem()[0]
+        connection = _new_connection(self._alias)
+        connection.inc_thread_sharing()
+        return connection
+
+    def _put_back(self, connection: BaseDatabaseWrapper) -> None:
+        with self._lock:
+            self._idle[connection] = monotonic()
+            if not self._is_closer_running:
+                # No thread can start while Python exits.
+                with suppress(RuntimeError):
+                    threading.Thread(
+                        target=self._run_closer, name="pgjobs-idle", daemon=True
+                    ).start()
+                    self._is_closer_running = True
+
+    def _run_closer(self) -> None:
+        while True:
+            sleep(_LINGER)
+            # Under gevent, this thread is a greenlet and survives a fork. In the child, it must
+            # not close the parent's connections.
+            if os.getpid() != self._pid:
+                return
+            with self._lock:
+                self._close_idle(_LINGER)
+                if not self._idle:
+                    self._is_closer_running = False
+                    return
+
+    def _close_idle(self, seconds: float) -> None:
+        with self._lock:
+            for connection, since in list(self._idle.items()):
+                if monotonic() - since >= seconds:
+                    del self._idle[connection]
+                    connection.close()
+
+
 _kept: Final = _KeptConnections()
 
 #: By process id and alias. A forked child neither uses nor closes its parent's.
-_shared_by_process: Final[dict[tuple[int, str], SharedConnections]] = {}
+_shared_by_process: Final[dict[tuple[int, str], _SharedConnections]] = {}
 
 
 def start_keeping_connections() -> None:
@@ -150,12 +231,12 @@ def _borrow_kept(alias: str) -> Iterator[BaseDatabaseWrapper]:
         raise
 
 
-def _get_shared_connections(pid: int, alias: str) -> SharedConnections:
+def _get_shared_connections(pid: int, alias: str) -> _SharedConnections:
     # Not functools.cache, which would give each of several first callers its own.
     key = pid, alias
     if existing := _shared_by_process.get(key):
         return existing
-    return _shared_by_process.setdefault(key, SharedConnections(partial(_new_connection, alias)))
+    return _shared_by_process.setdefault(key, _SharedConnections(alias))
 
 
 @contextmanager

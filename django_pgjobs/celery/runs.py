@@ -18,25 +18,33 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from datetime import timedelta
-from functools import cache, wraps
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from functools import cache, partial, wraps
 from typing import Any, Final, NoReturn
 
 from celery import Task, signals, states
 from celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from django.db import Error, connections
 
+from ..conf import LONGEST_DURATION
 from ..handler.context import JobContext, mark_final_error
-from ..handler.persistence import is_in_transaction, retry_write
+from ..handler.persistence import is_in_transaction, retry_through_outage, retry_write
 from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
-from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
-from .bookkeeping import note_body_ended
-from .broker.sending import OutgoingMessage
+from ..store.celery_tasks import (
+    ClaimedTask,
+    TaskState,
+    acknowledge_task,
+    check_task,
+    save_retry,
+    withdraw_retry,
+)
+from .bookkeeping import connection_outside_transaction, note_body_ended
+from .broker.sending import MAX_ATTEMPTS, OutgoingMessage
 from .connections import kept_connection
 from .messages import read_stamp_hashes
-from .outcomes import IS_IN_THROWS
-from .retries import HeldRetry
+from .outcomes import IS_IN_THROWS, Continuation
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -53,6 +61,70 @@ class IgnoredInChord(Exception):
     """A member of a chord has raised ``Ignore``. Its job is dead, so that it can be redriven."""
 
 
+@dataclass(slots=True)
+class _HeldRetry:
+    """The message of ``self.retry()``, from that call until the task in ``context`` has ended.
+
+    Only then is it known whether the retry continues the task's job or needs one of its own. A
+    broker would have the message at once, so meanwhile it is saved in the job's row, encoded as
+    ``payload``. If the attempt is cut short by a crash, a time limit or a shutdown, the job
+    continues with that message.
+    """
+
+    context: JobContext
+    outgoing: OutgoingMessage
+    payload: str
+    #: The job's own payload, once the retry has taken its place.
+    _original_payload: str | None = None
+
+    def save(self) -> None:
+        """Save the retry in the job's row, so that it survives a crash.
+
+        An outage is only logged, because the retry is stored again when the task ends.
+        """
+        if self._original_payload is not None:
+            return
+        context = self.context
+        try:
+            with connection_outside_transaction(context.database) as connection:
+                self._original_payload = save_retry(
+                    connection, context.id, context._fence_token, self.payload, self._delay
+                )
+        except Error as error:
+            logger.warning("A retry is not saved until its task ends: id=%s %s", context.id, error)
+
+    def continue_job(self, error: Retry) -> NoReturn:
+        """Raise the outcome with which the task's job becomes the retry."""
+        cause = error.exc if isinstance(error.exc, BaseException) else error
+        raise Continuation(
+            self._delay, error=cause, payload=self.payload, max_attempts=MAX_ATTEMPTS
+        )
+
+    def send(self) -> None:
+        """Send the retry as a new job.
+
+        If the lease is lost, the task's job continues with the saved retry, so nothing is sent.
+        """
+        if self._original_payload is not None:
+            is_withdrawn = retry_through_outage(
+                self.context, partial(self._withdraw, self._original_payload)
+            )
+            if not is_withdrawn:
+                return
+        self.outgoing.send()
+
+    def _withdraw(self, original_payload: str) -> bool:
+        """Undo ``save``. Return False if the lease is lost."""
+        context = self.context
+        with connection_outside_transaction(context.database) as connection:
+            return withdraw_retry(connection, context.id, context._fence_token, original_payload)
+
+    @property
+    def _delay(self) -> timedelta:
+        now = datetime.now(UTC)
+        return min(max((self.outgoing.eta or now) - now, timedelta(0)), LONGEST_DURATION)
+
+
 class TaskRun:
     """One run of a message, whose ``envelope`` is all of it but the body."""
 
@@ -60,7 +132,7 @@ class TaskRun:
         self.task = task
         self.context = context
         self.envelope = envelope
-        self.retry: HeldRetry | None = None
+        self.retry: _HeldRetry | None = None
         # The signature that self.replace() has passed, if it is held back.
         self.replacement: Any = None
         self.error: BaseException | None = None
@@ -219,7 +291,7 @@ def hold_retry(outgoing: OutgoingMessage) -> bool:
     headers["task"] = running["task"]
     # Encode it now, so that the task learns of an error.
     job = outgoing.to_job(tenant=run.context.tenant_id, claims=run.context.claims)
-    run.retry = HeldRetry(run.context, outgoing, job.payload)
+    run.retry = _HeldRetry(run.context, outgoing, job.payload)
     return True
 
 

@@ -81,7 +81,7 @@ RETURNED = (f"result for {SECRET}",)
 def plain_results():
     """Store plain results beside encrypted arguments, as earlier releases could."""
     with pytest.MonkeyPatch.context() as patch:
-        for module in ("handler.encryption", "celery.result_storage"):
+        for module in ("handler.encryption", "celery.results"):
             patch.setattr(f"django_pgjobs.{module}.encrypts_results", lambda: False)
         yield
 

@@ -19,6 +19,7 @@ from celery import current_app
 from django.core.exceptions import ImproperlyConfigured
 from kombu import serialization
 from kombu.transport import virtual
+from kombu.transport.virtual.exchange import TopicExchange
 
 from ...store.celery_bus import BusMessage
 from ..bookkeeping import joined_connection, joins_transaction
@@ -33,11 +34,30 @@ from ..internals import CLIENT
 from ..loading import find_app
 from . import bus, control
 from .options import TransportOptions
-from .topics import TopicExchange
 
 #: The replies to commands, by queue. kombu starts to consume them only after it has sent the
 #: command, and on another channel.
 _awaited_replies: Final[dict[str, bus.Subscription]] = {}
+
+
+class _TopicExchange(TopicExchange):  # type: ignore[misc]
+    """As in RabbitMQ, ``*`` matches one word, and ``#`` any number. kombu's ``#`` needs a word."""
+
+    def key_to_pattern(self, rkey: str) -> str:
+        """Return a binding as a regular expression, which Python and PostgreSQL read alike."""
+        pattern = ""
+        separator = ""
+        for word in rkey.split("."):
+            if word == "#":
+                pattern += r"(?:\..*)?" if separator else r"(?:.*\.)?"
+            else:
+                pattern += separator + ("[^.]*" if word == "*" else re.escape(word))
+                separator = r"\."
+        if not separator:
+            # Every word is "#".
+            return ".*"
+        # A word may be empty, but the empty key has no word.
+        return f"^(?=.){pattern}$" if rkey else "^$"
 
 
 class BusChannel(virtual.Channel):  # type: ignore[misc]
@@ -45,7 +65,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     # kombu's JSON carries bytes, so base64 would only make the rows larger.
     body_encoding = "utf-8"
-    exchange_types = virtual.Channel.exchange_types | {"topic": TopicExchange}
+    exchange_types = virtual.Channel.exchange_types | {"topic": _TopicExchange}
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         CLIENT.require()

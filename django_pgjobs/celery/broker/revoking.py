@@ -28,7 +28,7 @@ from .. import internals
 from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import is_in_test
 from ..messages import find_task_id, hash_stamps
-from ..result_storage import ResultStorage
+from ..results import ResultBackend
 from . import waiting
 from .bus import bus_settings
 
@@ -111,7 +111,7 @@ def _join_transaction(backend: Any, task_id: str) -> bool:
     """Have a task's state stored in the caller's transaction. Return whether the backend can."""
     if (connection := joined_connection(first_shard())) is None:
         return False
-    if isinstance(backend, ResultStorage):
+    if isinstance(backend, ResultBackend):
         backend.join_transaction(connection, task_id)
         return True
     # django-celery-results stores states in this model.

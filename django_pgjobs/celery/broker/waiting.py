@@ -27,9 +27,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
 from ...conf import get_shards
-from ..bookkeeping import joined_connection, joins_transaction
+from ..bookkeeping import UncommittedKeys, joined_connection, joins_transaction
 from ..connections import is_in_test
-from ..uncommitted import UncommittedKeys
 
 logger: Final = logging.getLogger("django_pgjobs")
 

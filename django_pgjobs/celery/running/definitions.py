@@ -29,14 +29,13 @@ from ...handler.context import JobContext
 from ...handler.lifecycle import TIME_LIMIT
 from ...operations.privacy.erased_tasks import SETTLE
 from ...operations.privacy.unreached import RESULT_BACKEND
+from ...states import SETTLE_QUEUE
 from ...store.gates.admission import DeclaredLimit
 from .. import internals
 from ..broker.sending import MAX_ATTEMPTS, TaskDefinition
 from ..runs import patch_tasks
 from .delivery import run_task
-from .settling import SETTLE_QUEUE, settle_purged, settle_task
-
-__all__ = ["TaskDefinition", "build_definition", "choose_pool", "register"]
+from .settling import settle_purged, settle_task
 
 logger: Final = logging.getLogger("django_pgjobs")
 

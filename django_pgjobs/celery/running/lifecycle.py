@@ -8,6 +8,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from time import monotonic
 from types import FrameType
@@ -19,21 +20,23 @@ from celery.exceptions import SoftTimeLimitExceeded
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import ProcessDied
-from ...handler.context import running_job
+from ...handler.context import encrypts_values, running_job, set_running_job
+from ...sentry import protect_process
+from ...states import SETTLE_QUEUE
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
 from ...worker.process_changes import register_undo
 from ...worker.run.connections.cleanup import close_connections
+from ...worker.run.execution import decode
 from .. import internals
 from ..connections import start_keeping_connections
+from ..crashes import report_crash
 from ..moving.checks import list_worker_problems, log_problems
-from .crashed import recover_task
 from .definitions import choose_pool, register
-from .delivery import HOSTNAME, process
+from .delivery import HOSTNAME, Delivery, process
 from .logs import set_up_logging
-from .settling import SETTLE_QUEUE
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -150,8 +153,33 @@ class CeleryExtension:
         signals.worker_process_shutdown.send(HOSTNAME, pid=os.getpid(), exitcode=0)
 
     def child_died(self, attempt: Attempt, death: ProcessDied) -> AttemptOutcome | None:
-        """Return the outcome of a task that Celery retries, or that had already succeeded."""
-        return recover_task(self._app, attempt, death)
+        """Return the job's outcome if Celery retries the task or finds its success. Never raises.
+
+        An ordinary crash is left to the job, which runs again with ``acks_late``, and is otherwise
+        reported by settling.py. But that comes too late for a task whose job must not die.
+        """
+        context = attempt.context
+        definition = attempt.definition
+        task = self._app.tasks.get(context.name)
+        if task is None or definition is None or not definition.lifecycle.is_external:
+            return None
+        # Errbacks inherit the job's tenant.
+        set_running_job(context)
+        try:
+            decode(definition, attempt)
+            if encrypts_values(context):
+                protect_process()
+            delivery = Delivery(task, context, context.queue, **context.arguments)
+            request = delivery.request
+            if internals.may_survive_crash(request):
+                report = partial(internals.announce_lost, request, str(death))
+                return report_crash(attempt, delivery, request, death, report)
+        except Exception:
+            logger.exception("Celery could not handle a task's crash: id=%s", context.id)
+        finally:
+            set_running_job(None)
+            close_connections()
+        return None
 
     def _start(self) -> None:
         """Make this process act as a Celery worker, and send the signals of its initialization."""

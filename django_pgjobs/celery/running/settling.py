@@ -29,7 +29,7 @@ from ...models.jobs import find_job
 from ...operations.privacy.erased_tasks import task_outline
 from ...schema.job_meta import OUTLINE
 from ...shards import on_shard
-from ...states import SETTLE_QUEUE, JobStatus
+from ...states import JobStatus
 from ...store.celery_tasks import was_cancelled_by_erasure
 from ...store.execute import JobId
 from .. import internals
@@ -37,8 +37,6 @@ from ..loading import uses_transport
 from ..messages import find_task_id
 from ..results import fail_remaining_steps
 from .delivery import Delivery, report_undecodable
-
-__all__ = ["SETTLE_QUEUE", "settle_purged", "settle_task"]
 
 
 def settle_task(app: Any, context: JobContext) -> None:

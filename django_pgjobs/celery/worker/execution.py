@@ -11,7 +11,7 @@ To *acknowledge* a task records that this attempt is its job's only one (see run
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache
@@ -19,9 +19,11 @@ from threading import Event
 from typing import Any, Final, NamedTuple
 
 from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
-from celery import current_app
+from celery import current_app, signals
 from celery.exceptions import Reject
+from django.db import DataError, IntegrityError, connections
 
+from ...conf import get_settings
 from ...definitions.pools import PROCESSES
 from ...handler.context import set_running_job
 from ...handler.stderr import with_stderr
@@ -32,12 +34,20 @@ from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Success, UnsuccessfulEnding
 from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
+from ...worker.run.connections.reuse import (
+    forbid_reuse,
+    install_driver,
+    recycle_session,
+    sets_custom_parameter,
+    start_reusing_sessions,
+    stop_reusing_sessions,
+)
 from ...worker.run.outcomes.failures import classify, requeued
+from ...worker.run.stopping.deadlines import DeadlineWatch
 from .. import internals
 from ..connections import start_keeping_connections
 from ..running.definitions import build_definition
 from ..runs import TaskRun, end_body, patch_tasks
-from .sessions import reuse_sessions
 
 #: The delay of a task that is requeued because an ``on_process_start`` hook hasn't succeeded.
 _DELAY_AFTER_FAILED_HOOK: Final = timedelta(seconds=10)
@@ -76,7 +86,7 @@ class Assignment(NamedTuple):
     def run_in_child(self, *args: Any) -> RunReport:
         """Run the task in a process of its own, which keeps a connection for our statements."""
         start_keeping_connections()
-        reuse_sessions(current_app)
+        _reuse_sessions(current_app)
         patch_tasks()
         if self.is_encrypted:
             protect_process()
@@ -147,3 +157,50 @@ def _ending_for_error(
         traceback = with_stderr(failure.traceback, error, attempt.context)
         ending = replace(ending, traceback=traceback)
     return ending
+
+
+@cache
+def _reuse_sessions(app: Any) -> None:
+    """Start reusing sessions in this child process, unless Celery keeps connections open.
+
+    Celery closes Django's connections before and after each task, and still does. Just before
+    that, their sessions are taken out and reset, as ``worker/run/connections/reuse.py`` describes.
+    """
+    if get_settings().reuse_connections and not app.conf.get("CELERY_DB_REUSE_MAX"):
+        start_reusing_sessions(DeadlineWatch())
+        internals.call_before_closing(app, _keep_sessions)
+        signals.worker_process_shutdown.connect(lambda **_: stop_reusing_sessions(), weak=False)
+
+
+def _keep_sessions(closes_all: bool) -> None:
+    """Take the sessions out of the connections that Celery is about to close.
+
+    A connection that is seen for the first time is only prepared: its queries are checked from now
+    on. ``closes_all`` is whether Celery ignores ``CONN_MAX_AGE``.
+    """
+    for connection in connections.all(initialized_only=True):
+        if _check_query not in connection.execute_wrappers:
+            # At the front, because Django pops the last item when execute_wrapper() exits.
+            connection.execute_wrappers.insert(0, _check_query)
+            # Behind a pooler, the timeout watch finds a session by labels on its queries, and a
+            # task's queries have none.
+            install_driver(connection, is_watched=False)
+        elif closes_all or connection.settings_dict["CONN_MAX_AGE"] == 0:
+            recycle_session(connection)
+
+
+def _check_query(
+    execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Mapping[str, Any]
+) -> Any:
+    """Execute a query, and give up its session if a reset may not make that as good as new."""
+    connection = context["connection"]
+    if not isinstance(sql, str) or sets_custom_parameter(sql):
+        forbid_reuse(connection)
+    try:
+        return execute(sql, params, many, context)
+    except (DataError, IntegrityError):
+        raise
+    except BaseException:
+        # The server may have become a standby, or a time limit may have interrupted the query.
+        forbid_reuse(connection)
+        raise

@@ -22,6 +22,7 @@ from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName
 from ...operations.privacy.erased_tasks import SETTLE
+from ...states import SETTLE_QUEUE
 from ...worker.attempts import Attempt
 from ...worker.database_worker import SharedParts
 from ...worker.options import WorkerOptions
@@ -32,9 +33,8 @@ from ...worker.worker import Worker
 from .. import internals
 from ..broker.options import TransportOptions, orders_queues
 from ..broker.revoking import CELERY_WORKER_SUFFIX
+from ..connections import SHARED_AT_MOST
 from ..running.definitions import register
-from ..running.settling import SETTLE_QUEUE
-from ..shared_connections import SHARED_AT_MOST
 from .pool import CeleryPool
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -15,7 +15,6 @@ from django.db.backends.signals import connection_created
 from django.test.utils import _TestState
 
 from django_pgjobs.celery import connections as own
-from django_pgjobs.celery import shared_connections
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.poolers import read_backend
 from tests.celery.transport.workers import configure, events
@@ -93,8 +92,8 @@ class TestInProduction:
     def _production(self, opened, monkeypatch):
         monkeypatch.delattr(_TestState, "saved_data")
         monkeypatch.setattr(own, "_shared_by_process", {})
-        monkeypatch.setattr(shared_connections, "_LINGER", PATIENCE)
-        monkeypatch.setattr(shared_connections, "_LONGEST_WAIT", PATIENCE)
+        monkeypatch.setattr(own, "_LINGER", PATIENCE)
+        monkeypatch.setattr(own, "_LONGEST_WAIT", PATIENCE)
         yield
         for shared in own._shared_by_process.values():
             shared._close_idle(0)
@@ -123,13 +122,13 @@ class TestInProduction:
         assert (len(opened), ActiveJob.objects.count()) == (1, 4)
 
     def test_an_idle_connection_is_closed(self, opened, monkeypatch):
-        monkeypatch.setattr(shared_connections, "_LINGER", 0.01)
+        monkeypatch.setattr(own, "_LINGER", 0.01)
         for _ in range(2):
             read_clean_backend()
             wait_until(lambda: opened[-1].connection is None, "it is closed")
 
     def test_a_caller_does_not_wait_forever_for_busy_connections(self, opened, monkeypatch):
-        monkeypatch.setattr(shared_connections, "_LONGEST_WAIT", 0)
+        monkeypatch.setattr(own, "_LONGEST_WAIT", 0)
         with ExitStack() as stack:
             for _ in range(5):
                 read_backend(stack.enter_context(own.clean_connection("default")))
