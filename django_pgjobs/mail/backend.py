@@ -32,12 +32,10 @@ from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
 from ..producer.enqueueing import enqueue_on_callers_shards
 from ..producer.transactions import list_transactions
-from .attributes import SENDGRID_ATTRIBUTES
-from .backlog import has_bulk_mail
-from .delivery import create_backend, send_bulk_email, send_email
+from .delivery import create_backend, has_bulk_mail, send_bulk_email, send_email
 from .options import choose_options, may_need_priority
 from .repeats import NewMail
-from .serialization import StoredMessage, serialize
+from .serialization import SENDGRID_ATTRIBUTES, StoredMessage, serialize
 from .sizes import check_limits, check_size
 
 logger = logging.getLogger("django_pgjobs")

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 import smtplib
+from collections.abc import Collection
 from datetime import timedelta
 from email.utils import parseaddr
 from functools import partial
@@ -32,16 +33,23 @@ from ..conf import get_settings
 from ..definitions.integrations import with_worker_stages
 from ..handler.errors import set_fingerprint_stem
 from ..handler.faults import blame
-from ..models import ActiveJob, JobAttempt
+from ..models import ActiveJob, JobAttempt, JobWorker, Limit
 from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB
 from ..store.execute import JobId
 from ..store.history import read_lifetimes
-from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
-from .outages import is_throttled_or_refused
-from .rejections import FINGERPRINTS, Scope, scope_of_error, scope_of_statuses
-from .replies import disable_client_retries, is_permanent, is_unanswered, read_statuses
+from .replies import (
+    FINGERPRINTS,
+    Scope,
+    disable_client_retries,
+    is_permanent,
+    is_throttled_or_refused,
+    is_unanswered,
+    read_statuses,
+    scope_of_error,
+    scope_of_statuses,
+)
 from .serialization import StoredMessage
 from .smtp import Session
 
@@ -158,13 +166,33 @@ def _share_connection(context: JobContext, session: Session, recipients: int) ->
     """
     # Both kinds of mail use the same connections, so the limits of both count.
     limit_names = [limit.name for limit in read_limits("limits", "bulk_limits")]
-    is_shared = shares_concurrency(context, limit_names)
+    is_shared = _shares_concurrency(context, limit_names)
     has_other_bulk_mail = is_shared and has_bulk_mail(context.database, besides=context.id)
     session.reuse(recipients)
     if is_shared:
         # Another worker may get this job's permit next, and connect too. Close or wait as needed,
         # so that the server never has more connections than the limit allows.
         session.share_permit(has_bulk_mail=has_other_bulk_mail)
+
+
+def has_bulk_mail(database: str, *, besides: int | None = None) -> bool:
+    """Return whether any bulk mail is due or running, apart from the job ``besides``."""
+    jobs = ActiveJob.objects.using(database).filter(
+        job_name=BULK_EMAIL_JOB, status__in=["pending", "blocked", "running"]
+    )
+    if besides is not None:
+        jobs = jobs.exclude(id=besides)
+    return jobs.exists()
+
+
+def _shares_concurrency(context: JobContext, limit_names: Collection[str]) -> bool:
+    """Return whether a job holds a concurrency permit that another worker may get next."""
+    # Read the limits from the table, because an operator may have set a concurrency (``seats``)
+    # that the code doesn't declare.
+    limits = Limit.objects.using(context.database).filter(name__in=limit_names)
+    if all(limit.seats is None for limit in limits):
+        return False
+    return JobWorker.objects.using(context.database).exclude(worker_id=context.worker_id).exists()
 
 
 def _deliver(context: JobContext, content: str, session: Session) -> bool:

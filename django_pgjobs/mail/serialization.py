@@ -22,6 +22,7 @@ import email.message
 import email.policy
 import json
 import logging
+import re
 import zlib
 from base64 import b64decode, b64encode, encodebytes
 from collections.abc import Iterable, Mapping
@@ -32,7 +33,9 @@ from email.header import Header
 from email.headerregistry import Address
 from email.message import Message
 from email.mime.base import MIMEBase
-from inspect import getattr_static
+from fnmatch import fnmatchcase
+from inspect import currentframe, getattr_static
+from traceback import walk_stack
 from typing import Any, Final
 from uuid import UUID
 
@@ -46,8 +49,8 @@ from django.core.mail import (
 from django.utils import timezone
 from django.utils.functional import Promise
 
+from ..conf import PgJobsSettings, get_settings
 from ..exceptions import InvalidPayload
-from .attributes import is_required
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -101,6 +104,11 @@ _PARSERS: Final[dict[str, Any]] = {
 
 #: Shorter text isn't worth a search in the MIME data.
 _LONG_TEXT: Final = 10_000
+
+#: django-sendgrid-v5 reads these objects.
+SENDGRID_ATTRIBUTES: Final = ("personalizations", "mail_settings", "tracking_settings")
+
+_ENCRYPTION: Final = re.compile("encrypt|cipher|pgp|gpg|gnupg|smime", re.IGNORECASE)
 
 
 class DroppedAttribute(InvalidPayload, AttributeError):
@@ -161,7 +169,7 @@ class StoredMessage(EmailMultiAlternatives):
         """Warn that the backend has looked for a dropped attribute, or raise if it is required."""
         # The settings say which attributes mail must not go out without. For those, an
         # AttributeError would let the backend use a default, and send a different message.
-        if is_required(name):
+        if _is_required(name):
             raise InvalidPayload(
                 f"The backend needs the email's {name}, which isn't plain data. Use plain "
                 "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
@@ -271,6 +279,35 @@ class StoredMessage(EmailMultiAlternatives):
         return _differs_only_in_headers(
             _parse(self._mime, is_legacy=False), _parse(plain, is_legacy=False)
         )
+
+
+def _is_required(name: str) -> bool:
+    """Return whether an email must not be sent without an attribute that its backend wants."""
+    patterns = get_settings().email_required_attributes
+    for pattern in (*SENDGRID_ATTRIBUTES, *patterns):
+        if fnmatchcase(name.lower(), pattern.lower()):
+            return True
+    if patterns != PgJobsSettings().email_required_attributes:
+        # The project has chosen its own list, so don't guess.
+        return False
+    # A backend that encrypts may use any attribute to find its key, and fall back to plaintext.
+    # Failing is safer: a dead job can be redriven, but a plaintext email can't be recalled.
+    return _may_backend_encrypt()
+
+
+def _may_backend_encrypt() -> bool:
+    """Return whether the calling backend seems to encrypt, judging by the names in its code.
+
+    This looks at each function on the stack between the delivery job and the attribute lookup.
+    """
+    for frame, _ in walk_stack(currentframe()):
+        module = frame.f_globals.get("__name__", "")
+        if module == f"{__package__}.delivery":
+            break
+        names = (module, frame.f_code.co_qualname, *frame.f_code.co_names)
+        if module != __name__ and any(map(_ENCRYPTION.search, names)):
+            return True
+    return False
 
 
 def _restore_attachment(part: Any) -> Any:

@@ -10,7 +10,7 @@ import requests
 from anymail.backends.test import EmailBackend as FakeApi
 from anymail.exceptions import AnymailAPIError, AnymailRequestsAPIError
 
-from django_pgjobs.mail.outages import is_throttled_or_refused
+from django_pgjobs.mail.replies import is_throttled_or_refused
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail.sending import ANN, BOB, recipients, send

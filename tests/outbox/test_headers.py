@@ -7,9 +7,8 @@ from django.core.exceptions import ImproperlyConfigured
 
 from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
 from django_pgjobs.monitoring.status.problems import Kind
-from django_pgjobs.outbox.headers import find_credentials
 from django_pgjobs.outbox.targets import get_target
-from django_pgjobs.outbox.webhooks import Webhooks
+from django_pgjobs.outbox.webhooks import Webhooks, find_credentials
 from tests.outbox.webhooks import (
     configure,
     deliver,

@@ -6,7 +6,8 @@ wait. This module applies the decisions, and then *advances* each schedule to it
 
 A scheduled job may be unique. An existing job with its unique key is the key's *holder*, and the
 scheduled time is then skipped as a duplicate. But if that job is being cancelled, it is a
-*predecessor*: the time fires, and the new job, its *successor*, waits for it to end.
+*predecessor*: the time fires, and the new job, its *successor*, takes over the key and waits for
+it to end, as in any enqueue (``producer/keys/restarts.py``).
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -27,11 +28,15 @@ from ...definitions.schedules.slots import Defaults, build_firing
 from ...exceptions import InvalidSchedule
 from ...policies import Overlap
 from ...producer.keys.former_names import job_aliases_json
+from ...producer.keys.restarts import failure_dependency, meta_with_predecessor
 from ...store.administer import limit_lock_wait
 from ...store.children import record_needs
 from ...store.enqueue import find_declaration, wake_workers
-from ...store.execute import JobId
-from ...store.restarts import HolderState, read_outgoing
+from ...store.execute import Executor, JobId
+from ...store.gates.dependencies import add_dependencies
+from ...store.gates.unblocking import record_changes
+from ...store.replacement import wait_for_duplicates
+from ...store.restarts import HolderState, read_outgoing, yield_key
 from ...store.schedules import (
     DueSchedule,
     FiredSlot,
@@ -48,7 +53,6 @@ from ...store.schedules import (
 )
 from ..service import Report
 from .due import Decision, decide, jitter_delay
-from .successors import as_successor, hold_successors
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -147,9 +151,9 @@ class Scheduler:
         for position, firing in enumerate(firings):
             if predecessor_id := predecessors.get(firing.schedule_id):
                 schedule = schedules[firing.schedule_id]
-                firings[position] = as_successor(connection, firing, schedule, predecessor_id)
+                firings[position] = _as_successor(connection, firing, schedule, predecessor_id)
         fired = fire_slots(connection, firings, now=now) if firings else []
-        hold_successors(connection, fired, predecessors)
+        _hold_successors(connection, fired, predecessors)
         # Record the times that get no job, because of a unique key or the overlap policy.
         skipped = _list_skipped_times(decisions, duplicates)
         if skipped:
@@ -368,6 +372,32 @@ def _spare_holders(connection: psycopg.Connection[Any], holders: Mapping[int, Jo
     if holders:
         # Each pair is a job and the meta of the duplicate, which a schedule doesn't pass on.
         record_needs(connection, [(job_id, None) for job_id in holders.values()])
+
+
+def _as_successor(
+    connection: Executor, firing: Firing, schedule: DueSchedule, predecessor_id: JobId
+) -> Firing:
+    """Free a firing's unique key, and return the firing with its predecessor in its meta.
+
+    The predecessor may have just finished.
+    """
+    wait_for_duplicates(connection, [predecessor_id])
+    yield_key(connection, schedule.tenant_id, schedule.job_name, firing.idempotency_key)
+    return replace(firing, meta=meta_with_predecessor(firing.meta, predecessor_id))
+
+
+def _hold_successors(
+    connection: Executor, fired: Sequence[FiredSlot], predecessors: Mapping[int, JobId]
+) -> None:
+    """Block the new jobs of the schedules in ``predecessors`` until those jobs have ended."""
+    dependencies = [
+        (slot.job_id, failure_dependency(predecessors[slot.schedule_id]))
+        for slot in fired
+        if slot.schedule_id in predecessors
+    ]
+    if dependencies:
+        added = add_dependencies(connection, dependencies)
+        record_changes(connection, {dependency.gate for dependency in added if dependency.gate})
 
 
 def _split_off_duplicates(
