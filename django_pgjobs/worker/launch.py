@@ -15,11 +15,9 @@ import subprocess
 import sys
 from typing import TypeAlias
 
-from .parent_databases import send_databases
-from .preload.client import template
-from .preload.forked import ForkedProcess
+from .preload.client import ForkedProcess, template
 from .preload.messages import Descriptor
-from .startup import child_environment
+from .startup import child_environment, send_databases
 
 ChildProcess: TypeAlias = "subprocess.Popen[bytes] | ForkedProcess"
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from django.db import connections
 
-from django_pgjobs.worker.parent_databases import send_databases, use_databases
+from django_pgjobs.worker.startup import send_databases, use_databases
 
 
 @pytest.mark.parametrize(

@@ -33,8 +33,7 @@ from typing import Final, NoReturn
 from ...adapters.exits import leave_finalizers_to_parent, run_exit_functions
 from ..forks import unlock_streams
 from ..frames import end_stacks_here
-from ..parent_databases import empty_standard_input
-from ..startup import note_preloaded
+from ..startup import empty_standard_input, note_preloaded
 from .inheritance import (
     OpenFiles,
     explain_open_sockets,
