@@ -41,7 +41,7 @@ _BROKEN_REPLY: Final = re.compile(r"ReadTimeout|ProtocolError|ContentDecodingErr
 #: SparkPost says how many recipients it has rejected, but not which.
 _UNNAMED_REJECTIONS: Final = re.compile(r'"total_rejected_recipients":\s*[1-9]')
 
-_REFUSALS: Final = frozenset({"failed", "invalid", "rejected"})
+_REFUSED_STATUSES: Final = frozenset({"failed", "invalid", "rejected"})
 
 #: The reply of an SMTP server that has too many connections or messages.
 _BUSY: Final = 421
@@ -198,13 +198,13 @@ def read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str]
     statuses = getattr(getattr(message, "anymail_status", None), "recipients", {})
     response = _response_to(message)
     is_lenient = getattr(backend, "ignore_recipient_status", False)
-    refusals = {"failed"} if is_lenient else set(_REFUSALS)
+    refusals = {"failed"} if is_lenient else set(_REFUSED_STATUSES)
     if not is_lenient and _UNNAMED_REJECTIONS.search(str(getattr(response, "text", ""))):
         refusals.add("unknown")
     # Postmark refuses a whole message for one malformed address, and names only that address.
     # So after any failure, an unknown status needs a message ID to count as accepted.
     has_failure = not getattr(response, "ok", True) or any(
-        entry.status in _REFUSALS for entry in statuses.values()
+        entry.status in _REFUSED_STATUSES for entry in statuses.values()
     )
     refused = {
         address: entry.status

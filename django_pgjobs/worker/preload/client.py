@@ -53,7 +53,7 @@ _FALLBACK: Final = "--preload is not in effect, so each new process loads the pr
 _UNKNOWN_EXIT_CODE: Final = 255
 
 #: Seconds between checks on such a process.
-_CHECK_EVERY: Final = 0.05
+_CHECK_ORPHAN_EVERY: Final = 0.05
 
 
 class ForkedProcess:
@@ -114,7 +114,7 @@ class ForkedProcess:
         while self._started_at and _read_start_time(self.pid) == self._started_at:
             if monotonic() >= deadline:
                 raise TimeoutError
-            sleep(_CHECK_EVERY)
+            sleep(_CHECK_ORPHAN_EVERY)
         # The first process of a container adopts orphans, and has to reap them.
         with suppress(ChildProcessError):
             has_exited, wait_status = os.waitpid(self.pid, os.WNOHANG)
