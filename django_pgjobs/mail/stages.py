@@ -9,8 +9,7 @@ from __future__ import annotations
 from ..conf import get_settings
 from ..schema.mail_names import BULK_EMAIL_JOB
 from ..store.mail import outrank_bulk_mail
-from ..worker.stages.claim import PendingClaim
-from ..worker.stages.integrations import IntegrationStages
+from ..worker.stages.interface import IntegrationStages, PendingClaim
 
 
 class MailStages(IntegrationStages):

@@ -18,7 +18,7 @@ from ...states import SETTLE_QUEUE
 from ...store.celery_tasks import is_task_next
 from ...store.execute import Executor
 from ...worker.options import WorkerOptions
-from ...worker.stages.integrations import IntegrationStages
+from ...worker.stages.interface import IntegrationStages
 
 logger = logging.getLogger("django_pgjobs.worker")
 

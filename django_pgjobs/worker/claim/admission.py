@@ -21,8 +21,7 @@ from ...store.execute import JobId, WorkerId
 from ...store.gates.admission import Refusal, block_jobs
 from ..declarations import Declarations
 from ..stages import check_claim, settle_claim
-from ..stages.claim import PendingClaim
-from ..stages.integrations import Integrations
+from ..stages.interface import Integrations, PendingClaim
 from ..stages.limits import GateLocks, refund
 from ..unblocker import StrayFinder, Unblocker
 

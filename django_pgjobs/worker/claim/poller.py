@@ -21,7 +21,7 @@ from ...store.claim import (
     poll_queues,
     stage_jobs,
 )
-from ..stages.integrations import ExcludedQueues
+from ..stages.interface import ExcludedQueues
 from .context import ClaimContext
 
 #: Seconds between searches for undeclared queues.

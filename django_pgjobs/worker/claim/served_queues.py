@@ -15,7 +15,7 @@ from typing import Final
 from ...definitions.registry import Registry
 from ...store.execute import Executor
 from ..options import DEFAULT_WEIGHT, MAX_WEIGHT, WorkerOptions
-from ..stages.integrations import ExcludedQueues, Integrations
+from ..stages.interface import ExcludedQueues, Integrations
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -48,8 +48,7 @@ from ..attempts import Attempt, AttemptsInFlight, Submission
 from ..outages import PoisonRowDetector, describe
 from ..service_thread import ServiceThread
 from ..stages import after_write, before_write
-from ..stages.finishing import FinishContext, PendingEnding, RecordedAttempt
-from ..stages.integrations import Integrations
+from ..stages.interface import FinishContext, Integrations, PendingEnding, RecordedAttempt
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import resolve_fenced_attempts
 from .measurements import Measurements

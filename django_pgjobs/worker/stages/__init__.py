@@ -2,8 +2,8 @@
 
 Each stage is a function in the file of its feature. It is called once for a whole claim or batch
 of outcomes, and sends no statement for a plain job. To add a rule, write such a function, and call
-it below. Its argument types are in ``claim.py`` and ``finishing.py``. For an example, see
-``children.py``, which reads the jobs' meta and cancels some of them.
+it below. Its argument types are in ``interface.py``. For an example, see ``children.py``, which
+reads the jobs' meta and cancels some of them.
 """
 
 from __future__ import annotations
@@ -23,8 +23,7 @@ from . import (
     steps,
     throttle,
 )
-from .claim import PendingClaim
-from .finishing import Connection, FinishContext, PendingEnding, RecordedAttempt
+from .interface import Connection, FinishContext, PendingClaim, PendingEnding, RecordedAttempt
 
 
 def check_claim(claim: PendingClaim) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...producer.gates.late_members import cancel_claimed_members
 from ...schema.job_meta import BATCH, read_meta_entry
 from ...store.gates.cancelled_batches import Member, find_cancelled_members
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def cancel_late_members(claim: PendingClaim) -> None:

@@ -9,8 +9,7 @@ from __future__ import annotations
 from ...definitions.gates.key_arguments import gate_arguments
 from ...schema.gate_names import BREAKER
 from ...store.breakers import check_breakers
-from .claim import PendingClaim
-from .finishing import FinishContext, PendingEnding, RecordedAttempt
+from .interface import FinishContext, PendingClaim, PendingEnding, RecordedAttempt
 
 
 def check_keyed_breakers(claim: PendingClaim) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from ...producer.gates.unblocking import cancel_late_children
 from ...schema.job_meta import WORKFLOWS, read_meta_entry
 from ...store.children import check_children
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def cancel_missed_children(claim: PendingClaim) -> None:

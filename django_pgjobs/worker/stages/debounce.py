@@ -14,7 +14,7 @@ from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.unblocking import record_changes
 from ...store.keys import OutdatedDebouncedJob, keep_debounced, lock_outdated
 from ...store.replacement import replace_jobs
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def update_arguments(claim: PendingClaim) -> None:

@@ -7,7 +7,7 @@ A process can enqueue a job by name, without its code. The job then has a provis
 from __future__ import annotations
 
 from ...definitions.declarations import apply_declared_single_attempt
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def apply(claim: PendingClaim) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ... import signals
 from ...schema.gate_names import JOB
 from ...store.gates.dependencies import gates_opened_by
-from .finishing import RecordedAttempt
+from .interface import RecordedAttempt
 
 
 def note_gates(recorded: list[RecordedAttempt]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ... import signals
 from ...store.expiry import expire_retries, find_late_retries
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def cancel_late_retries(claim: PendingClaim) -> None:

@@ -11,7 +11,7 @@ from ...producer.gates.dependents import mark_parents
 from ...schema.gate_names import JOB
 from ...store.claim import ClaimedJob
 from ...store.gates.hooks import find_awaited_hooks
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def wait_for_hooks(claim: PendingClaim) -> None:

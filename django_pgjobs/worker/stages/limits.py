@@ -33,8 +33,7 @@ from ...store.gates.admission import (
     skip_tenants,
 )
 from ...store.job_rows import RateLimitPayment
-from .claim import PendingClaim
-from .finishing import Connection, FinishContext, PendingEnding
+from .interface import Connection, FinishContext, PendingClaim, PendingEnding
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...schema.gate_names import SUPERSEDED
 from ...schema.job_meta import KEY_GATE, read_meta_entry
 from ...store.replacement import find_superseded
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def refuse_superseded(claim: PendingClaim) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...states import Outcome
 from ...store.finish import UnsuccessfulEnding
 from ...store.monitoring.statistics import SUSPENDED
-from .finishing import FinishContext, RecordedAttempt
+from .interface import FinishContext, RecordedAttempt
 
 
 def report(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ...store.claim import ClaimedJob
 from ...store.steps import find_jobs_with_steps
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def note_workflows(claim: PendingClaim) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from ...schema.job_meta import PREDECESSOR, SCHEDULE, read_meta_entry
 from ...store.restarts import begin_periods
-from .claim import PendingClaim
+from .interface import PendingClaim
 
 
 def begin_successor_periods(claim: PendingClaim) -> None:
