@@ -34,7 +34,7 @@ PREFETCH_SECONDS: Final = 0.075
 #: worker. Much longer than PREFETCH_SECONDS, because on a busy machine any job can be slow.
 MAX_PREFETCH_WAIT: Final = 1.0
 
-#: Seconds after which a pool that gets and finishes no job is idle. See claim/idle_pools.py.
+#: Seconds after which a pool that gets and finishes no job is idle. See claim/picker.py.
 IDLE_AFTER: Final = 0.25
 
 #: Seconds for which a slot must be free to count as unused. On a busy CPU, most of a saturated

@@ -20,7 +20,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.management import worker_process
 from django_pgjobs.management.commands import pgjobs_worker
 from django_pgjobs.worker import options as worker_options
-from django_pgjobs.worker.resources import available_memory
+from django_pgjobs.worker.options import available_memory
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job
 from tests.monitoring.backlogs import ago, problems_of

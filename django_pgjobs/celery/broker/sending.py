@@ -43,9 +43,9 @@ from ..bookkeeping import (
     joins_transaction,
 )
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
+from ..display import find_secret_argument
 from ..messages import read_call, read_stamp_hashes
 from ..outcomes import TaskLifecycle
-from ..secret_arguments import find_secret_argument
 from . import waiting
 from .options import TransportOptions
 
