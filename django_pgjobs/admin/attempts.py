@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any, ClassVar
 
 from django.contrib import admin, messages
@@ -15,7 +16,6 @@ from ..models import ActiveJob, CompletedJob, JobAttempt
 from ..operations.access.tenants import tenant_scope
 from ..utils.translation import gettext_lazy as _
 from .common.base import ReadOnlyAdmin
-from .common.columns import datetime_column, format_duration_between
 from .lazy import views
 
 
@@ -82,12 +82,18 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         id_column = _job_link(self.admin_site.name, visible[0].model) if visible else "job_id"
         return (id_column, *others)
 
-    started = datetime_column("started_at", _("started at"))
+    @admin.display(description=_("started at"))
+    def started(self, attempt: JobAttempt) -> str:
+        """Return the start with its seconds, which Django's formats leave out."""
+        return views.markup.format_local_time(attempt.started_at)
 
     @admin.display(description=_("duration"))
     def duration(self, attempt: JobAttempt) -> str:
-        """Return how long the attempt took."""
-        return format_duration_between(attempt.started_at, attempt.finished_at)
+        """Return how long the attempt took, such as ``12.345 s``."""
+        length = attempt.finished_at - attempt.started_at
+        if length < timedelta(minutes=1):
+            return _("%(seconds).3f s") % {"seconds": length.total_seconds()}
+        return str(length - timedelta(microseconds=length.microseconds))
 
     @admin.display(description=_("job id"))
     def job_link(self, attempt: JobAttempt) -> str:

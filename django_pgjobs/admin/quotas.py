@@ -83,9 +83,7 @@ class QuotaAdmin(ConfigAdmin):
     def get_changelist_instance(self, request: HttpRequest) -> Any:
         """Label the tenants of the page's rows, with one query for all of them."""
         changelist = super().get_changelist_instance(request)
-        names = views.tenant_labels.visible_tenant_labels(
-            request, map(str, changelist.result_list)
-        )
+        names = views.tenancy.visible_tenant_labels(request, map(str, changelist.result_list))
         for quota in changelist.result_list:
             setattr(quota, _LABEL, replace_hashed_ids(str(quota), names))
         return changelist
@@ -95,7 +93,7 @@ class QuotaAdmin(ConfigAdmin):
     ) -> HttpResponse:
         """Show the tenant's name or key in the title."""
         if quota := context.get("original"):
-            context["subtitle"] = views.tenant_labels.label_tenants(request, str(quota))
+            context["subtitle"] = views.tenancy.label_tenants(request, str(quota))
         return super().render_change_form(request, context, *args, **kwargs)
 
     def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:

@@ -15,9 +15,8 @@ from ..operations.access.tenants import may_access_tenant
 from ..operations.tenant_names import find_tenant_id
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy
-from .common.base import ConfigAdmin, reason_field
+from .common.base import ConfigAdmin, ListPage, reason_field
 from .common.fields import IntegerField, count_field
-from .common.lists import ListPage
 from .lazy import views
 
 _HAS_SETTINGS: Final = gettext_lazy(
@@ -142,7 +141,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     ) -> Any:
         """Show or search the tenants, or redirect to the settings of the one in ``?tenant=``."""
         if "q" in request.GET and request.method != "POST":
-            return views.tenant_search.show_matches(self, request)
+            return views.tenant_pages.show_matches(self, request)
         if (tenant_id := find_tenant_id(request.GET.get("tenant", "").strip())) is not None:
             has_settings = self.get_queryset(request).filter(pk=tenant_id).exists()
             return HttpResponseRedirect(

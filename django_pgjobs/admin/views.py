@@ -15,19 +15,16 @@ from . import (
     tenant_detail,
     tenant_pages,
     tenant_removal,
-    tenant_search,
     worker_pages,
 )
 from .audit import pages as audit_pages
-from .common import changelists, markup, missing_rows, tags, tenancy, tenant_labels, timeouts
+from .common import changelists, markup, missing_rows, tags, tenancy, timeouts
 from .confirmations import bulk
 from .gates import (
-    batch_actions,
     batch_pages,
     breaker_pages,
     limit_overrides,
     limit_pages,
-    limit_pauses,
 )
 from .job_names import actions as name_actions
 from .job_names import pages as name_pages
@@ -46,7 +43,6 @@ from .steps import actions as step_actions
 __all__ = [
     "actions",
     "audit_pages",
-    "batch_actions",
     "batch_pages",
     "breaker_pages",
     "breakers",
@@ -61,7 +57,6 @@ __all__ = [
     "job_list",
     "limit_overrides",
     "limit_pages",
-    "limit_pauses",
     "limits",
     "markup",
     "missing_rows",
@@ -83,10 +78,8 @@ __all__ = [
     "tenancy",
     "tenant_caps",
     "tenant_detail",
-    "tenant_labels",
     "tenant_pages",
     "tenant_removal",
-    "tenant_search",
     "timeouts",
     "waiting_runs",
     "worker_pages",

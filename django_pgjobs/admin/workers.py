@@ -13,7 +13,7 @@ from ..operations.access.actors import has_permission
 from ..shards import on_shard
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy
-from .common.lists import ReadOnlyListPage
+from .common.base import ReadOnlyListPage
 from .lazy import views
 
 

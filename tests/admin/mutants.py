@@ -54,7 +54,7 @@ TOTALS = "admin/overview/test_totals.py::test_"
 
 MUTANTS = {
     "cancelling a batch without the permission to view batches": Mutant(
-        "admin/gates/batch_actions.py",
+        "admin/gates/batch_pages.py",
         "if not super().may_view(page, request):",
         "if False:",
         BATCHES + "the_page_needs_each_permission",
@@ -84,7 +84,7 @@ MUTANTS = {
         LINKS + "the_same_holds_on_the_pages_that_django_does_not_have",
     ),
     "cancelling a batch whose jobs may be hidden": Mutant(
-        "admin/gates/batch_actions.py",
+        "admin/gates/batch_pages.py",
         " and not hides_some_jobs(jobs, request)",
         "",
         BATCHES + "a_user_from_whom_jobs_are_hidden_cannot_cancel_a_batch",
@@ -204,7 +204,7 @@ MUTANTS = {
         "admin/jobs/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
     ),
     "the page of a row without the permission to view it": Mutant(
-        "admin/common/lists.py",
+        "admin/common/base.py",
         ' == "POST" or not self.has_view_permission(request):',
         ' == "POST":',
         "admin/test_row_pages.py::test_a_worker_that_has_left_leads_to_the_list",
@@ -228,7 +228,7 @@ MUTANTS = {
         "admin/test_tenant_keys.py::test_a_string_key_needs_the_permission_to_view_payloads",
     ),
     "the key of another tenant whose id is in a text": Mutant(
-        "admin/common/tenant_labels.py",
+        "admin/common/tenancy.py",
         "tenants &= own",
         "pass",
         "admin/test_tenant_keys.py::test_a_text_reveals_no_key_of_another_tenant",
@@ -378,7 +378,7 @@ MUTANTS = {
         TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
     ),
     "a tenant search without the permission": Mutant(
-        "admin/tenant_search.py",
+        "admin/tenant_pages.py",
         "not page.has_view_permission(request)",
         "False",
         TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
@@ -390,13 +390,13 @@ MUTANTS = {
         TENANT + "a_limited_user_finds_no_other_tenant",
     ),
     "another tenant found by id": Mutant(
-        "admin/tenant_search.py",
+        "admin/tenant_pages.py",
         " and may_access_tenant(request.user, by_id)",
         "",
         TENANT + "a_limited_user_finds_no_other_tenant",
     ),
     "another tenant found by name": Mutant(
-        "admin/tenant_search.py",
+        "admin/tenant_pages.py",
         "return set(own)",
         "pass",
         TENANT + "a_limited_user_finds_no_other_tenant",
@@ -612,7 +612,7 @@ MUTANTS = {
         "admin/jobs/test_selection.py::test_a_list_of_several_pages_never_acts_on_just_one",
     ),
     "an action on all jobs that reaches another tab": Mutant(
-        "admin/jobs/bulk_buttons.py",
+        "admin/jobs/list_page.py",
         " and _is_alone_in_status(state, counts)",
         "",
         "admin/steps/test_waiting.py::test_an_action_on_all_jobs_never_reaches_the_other_list",

@@ -6,7 +6,7 @@ import pytest
 from django.contrib import admin
 
 from django_pgjobs import enqueue_batch, get_job
-from django_pgjobs.admin.gates import batch_actions
+from django_pgjobs.admin.gates import batch_pages
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobBatch
 from django_pgjobs.operations import bulk
 from django_pgjobs.operations.actions import batches
@@ -54,7 +54,7 @@ def test_the_button_cancels_the_members_and_those_added_later(client_of, batch, 
 
 
 def test_a_bulk_action_cancels_the_rest_of_a_large_batch(operator, batch, part, monkeypatch):
-    for module in (batches, batch_actions):
+    for module in (batches, batch_pages):
         monkeypatch.setattr(module, "BATCH", 2)
     other = part.enqueue()
 

@@ -6,7 +6,7 @@ import pytest
 from django.contrib.auth.models import Group
 
 from django_pgjobs import operations
-from django_pgjobs.admin import tenant_search
+from django_pgjobs.admin import tenant_pages
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
@@ -126,7 +126,7 @@ def test_a_search_ignores_accents_and_the_shape_of_quotes(viewer):
 
 def test_a_search_among_many_tenants_can_be_continued(viewer, settings, monkeypatch):
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
-    monkeypatch.setattr(tenant_search, "SEARCHED_AT_MOST", 2)
+    monkeypatch.setattr(tenant_pages, "SEARCHED_AT_MOST", 2)
     monkeypatch.setattr(tenant_names, "_TENANTS_PER_STATEMENT", 1)
     for tenant in (1, 7, 70):
         factories.completed_job(tenant_id=tenant)

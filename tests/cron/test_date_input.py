@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from django_pgjobs import preview_schedule
-from django_pgjobs.admin.schedules.dates import read_typed_date
+from django_pgjobs.admin.schedules.forms import read_typed_date
 from django_pgjobs.cron.dates import in_utc
 from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, stored_expression
 from django_pgjobs.exceptions import InvalidSchedule

@@ -29,7 +29,7 @@ from ...utils.translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, parse_url_id
-from ..common.tenant_labels import visible_tenant_labels
+from ..common.tenancy import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
 from ..overview.hosts import find_leader

@@ -3,6 +3,7 @@
 - ``GuardedAdmin`` limits a user to their tenants, and rejects invalid ids and unknown filters.
 - ``ExtraPagesAdmin`` adds extra pages below the list, such as confirmations.
 - ``ReadOnlyAdmin`` is for rows that nobody edits in the admin, such as jobs and workers.
+- ``ListPage`` has its own template in place of Django's change list.
 - ``ConfigAdmin`` is for rows that operators edit, and records each change in the audit log.
 """
 
@@ -36,6 +37,7 @@ from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
+from ..lazy import views
 from .edits import ChangeFormMixin, lock_row
 from .fields import IntegerField, TenantIdInput
 from .links import admin_url
@@ -313,6 +315,62 @@ class ReadOnlyAdmin(ExtraPagesAdmin):
             for _title, options in self.get_fieldsets(request, obj)
             for name in options["fields"]
         ]
+
+
+class ListPage(ExtraPagesAdmin):
+    """A list with its own template. Admin actions are posted to it as usual."""
+
+    #: Extends ``pgjobs/page.html``.
+    list_template: str
+
+    def changelist_view(
+        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
+    ) -> Any:
+        """Show the list, or run an action."""
+        if request.method == "POST":
+            return super().changelist_view(request, extra_context)
+        if not self.has_view_permission(request):
+            raise PermissionDenied
+        context = {
+            "title": capfirst(self.opts.verbose_name_plural),
+            "parents": (),
+            **self.read(request),
+            **(extra_context or {}),
+        }
+        response: HttpResponse = self.render(request, self.list_template, **context)
+        return response
+
+    def read(self, request: HttpRequest) -> dict[str, Any]:
+        """Return the template context."""
+        raise NotImplementedError
+
+
+class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
+    """A list in which each row has a read-only page."""
+
+    row_template: str
+
+    def change_view(
+        self,
+        request: HttpRequest,
+        object_id: str,
+        form_url: str = "",
+        extra_context: dict[str, Any] | None = None,
+    ) -> HttpResponse:
+        """Show a row."""
+        if request.method == "POST" or not self.has_view_permission(request):
+            raise PermissionDenied
+        row = self.get_object(request, unquote(object_id))
+        if row is None:
+            return views.missing_rows.redirect_from_missing(self, request, unquote(object_id))
+        if not self.has_view_permission(request, row):
+            raise PermissionDenied
+        context = self.read_row(request, row) | (extra_context or {})
+        return self.render(request, self.row_template, **context)
+
+    def read_row(self, request: HttpRequest, row: Any) -> dict[str, Any]:
+        """Return the template context of a row, including the title."""
+        raise NotImplementedError
 
 
 class ConfigAdmin(GuardedAdmin):

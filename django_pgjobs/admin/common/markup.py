@@ -14,7 +14,6 @@ from django.utils.text import Truncator
 from ...monitoring.durations import duration
 from ...monitoring.jobs.tracebacks import own_frames
 from ...monitoring.status.problems import format_job_count
-from .columns import format_local_time
 
 #: Shown for an unknown value.
 NONE = "–"
@@ -80,6 +79,12 @@ def exact(instant: datetime | None) -> str:
     day, _, time = text.partition(" ")
     today = format_local_time(timezone.now()).partition(" ")[0]
     return time_with_tooltip(instant, time if day == today else text)
+
+
+def format_local_time(instant: datetime) -> str:
+    """Format a datetime in local time, to the second. Without USE_TZ it's already local."""
+    local = instant if timezone.is_naive(instant) else timezone.localtime(instant)
+    return local.strftime("%Y-%m-%d %H:%M:%S")
 
 
 def _local(instant: datetime) -> datetime:

@@ -1,10 +1,15 @@
-"""Whether the pages mention tenants, and may edit one.
+"""Tenants on the pages: whether they are mentioned, how they are labeled, and when one is locked.
 
 A site without tenants sees no tab, column or filter for them.
+
+A tenant is stored as a number. If a project identifies its tenants by a UUID or a string (the
+tenant's *key*), that number is a hash, which means nothing to an operator. So a text such as a
+breaker's name is shown with the tenant's *label* in its place: its name, or else its key.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import timedelta
 from typing import Final
 
@@ -14,8 +19,12 @@ from django.http import HttpRequest
 
 from ...conf import get_connection, get_settings
 from ...models import DatabaseState, TenantConfig
+from ...monitoring.tenant_keys import read_tenant_labels
+from ...operations.access.tenants import tenant_scope
+from ...operations.tenant_names import find_hashed_ids, replace_hashed_ids
 from ...store.maintenance.database_state import has_tenants
 from ...store.shards.ids import list_held_tenants
+from .base import may_see_payloads
 from .timeouts import with_timeout
 
 _REQUEST_ATTRIBUTE: Final = "_pgjobs_shows_tenants"
@@ -70,3 +79,19 @@ def is_being_moved(row: TenantConfig | None) -> bool:
     if row is None or not get_settings().shards:
         return False
     return row.pk in list_held_tenants(get_connection())
+
+
+def visible_tenant_labels(
+    request: HttpRequest, texts: Iterable[str], others: Iterable[int] = ()
+) -> dict[int, str]:
+    """Return the labels that the user may see, for the tenants in ``texts`` and in ``others``."""
+    tenants = find_hashed_ids(texts).union(others)
+    if tenants and (own := tenant_scope(request.user)) is not None:
+        # A user can write any number into a text, such as the name of a schedule.
+        tenants &= own
+    return read_tenant_labels(tenants, shows_payloads=may_see_payloads(request))
+
+
+def label_tenants(request: HttpRequest, text: str) -> str:
+    """Return one text with its tenants' labels. A text without a hash costs no query."""
+    return replace_hashed_ids(text, visible_tenant_labels(request, [text]))

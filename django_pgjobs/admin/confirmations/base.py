@@ -31,7 +31,7 @@ from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField
 from ..common.links import admin_url
 from ..common.missing_rows import redirect_from_missing
-from ..common.tenant_labels import label_tenants
+from ..common.tenancy import label_tenants
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise

@@ -1,4 +1,4 @@
-"""The list of batches, and each batch's progress, jobs grouped by name, and callbacks.
+"""The list of batches, the page of one, and the confirmation that cancels it as a whole.
 
 Terms in this module:
 
@@ -22,12 +22,18 @@ from django.utils import timezone
 from django.utils.http import urlencode
 
 from ...conf import get_connection
+from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, JobBatch
 from ...monitoring.durations import duration
 from ...monitoring.tenant_keys import read_tenant_labels
-from ...operations.access.actors import has_permission
-from ...operations.actions import REDRIVE_JOB
+from ...operations import bulk
+from ...operations.access.actors import User, has_permission
+from ...operations.actions import CANCEL_JOB, REDRIVE_JOB, cancel
+from ...operations.actions.batches import begin_cancellation
+from ...operations.actions.selection import BATCH
+from ...operations.filters import UnfinishedFilter
 from ...operations.tenant_names import format_tenant
+from ...shards import on_shard_of
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -37,13 +43,13 @@ from ...store.monitoring.lists import (
     list_steps,
 )
 from ...utils.translation import gettext as _
-from ..common.base import BIGINT, may_see_payloads
+from ..common.base import BIGINT, ExtraPagesAdmin, ListPage, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import parse_url_id
-from ..common.lists import ListPage
 from ..common.missing_rows import redirect_from_missing
 from ..common.timeouts import with_timeout
-from .batch_actions import CANCEL
+from ..confirmations.base import Prompt, RowConfirmation
+from ..jobs.tables import hides_some_jobs, visible_rows
 
 #: Batches per page. Each one costs a count of its jobs.
 _UNFINISHED_SHOWN: Final = 50
@@ -313,3 +319,44 @@ def _step_node(step: StepSummary) -> Node:
     return Node(
         key=name, parents=step.row.waits_for, name=short_name, text=step.text, state=step.state
     )
+
+
+class _CancelBatch(RowConfirmation[JobBatch]):
+    def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
+        """Return whether the user may view the batch, and every job that could be in it."""
+        if not super().may_view(page, request):
+            return False
+        jobs = visible_rows(page.admin_site, request, ActiveJob)
+        return jobs is not None and not hides_some_jobs(jobs, request)
+
+
+def _cancel_prompt(batch: JobBatch) -> Prompt:
+    paragraphs = [
+        _(
+            "Its waiting jobs are cancelled, and its running jobs are asked to stop. Jobs that "
+            "are added to it afterward are cancelled too, until you retry one of its jobs."
+        ),
+        _(
+            "A cancelled job counts as a failure. Callbacks that need the batch to succeed are "
+            "cancelled, and the others run once its last job has ended."
+        ),
+    ]
+    return Prompt(_("Cancel batch %(name)s?") % {"name": batch}, paragraphs, _("Cancel batch"))
+
+
+def _cancel(user: User, batch: JobBatch, reason: str) -> str:
+    ids = begin_cancellation(user, batch.pk, reason=reason)
+    if not ids:
+        raise OperationError(_("Batch %(name)s has no unfinished jobs.") % {"name": batch})
+    cancel(user, ids, reason=reason)
+    # The maintenance process cancels the rest of a large batch, or the request could time out.
+    if len(ids) == BATCH:
+        rest = UnfinishedFilter(batch=batch.pk)
+        with on_shard_of(batch.pk):
+            bulk.ask(user, "cancel", rest, reason=reason, total=bulk.count_jobs(user, rest).count)
+    return _("Cancelled batch %(name)s.") % {"name": batch}
+
+
+CANCEL: Final = _CancelBatch(
+    permission=CANCEL_JOB, prompt=_cancel_prompt, run=_cancel, is_dangerous=True
+)

@@ -9,8 +9,7 @@ from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
 from ...models import JobBatch
-from ..common.base import ReadOnlyAdmin
-from ..common.lists import ListPage
+from ..common.base import ListPage, ReadOnlyAdmin
 from ..lazy import views
 
 
@@ -19,7 +18,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
     """Batches, newest first. To list a batch's jobs, search for ``batch:ID``."""
 
     list_template = "pgjobs/batches.html"
-    pages: ClassVar[Any] = {"cancel": lambda: views.batch_actions.CANCEL.view}
+    pages: ClassVar[Any] = {"cancel": lambda: views.batch_pages.CANCEL.view}
 
     def get_queryset(self, request: HttpRequest) -> QuerySet[Any]:
         # Select only what the page shows, so that a new column doesn't break it before migrating.

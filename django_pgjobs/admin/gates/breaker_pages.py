@@ -13,7 +13,7 @@ from ...operations.access.actors import User, has_permission
 from ...operations.job_names import without_included
 from ...operations.tenant_names import replace_hashed_ids
 from ...utils.translation import gettext as _
-from ..common.tenant_labels import visible_tenant_labels
+from ..common.tenancy import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..errors import ErrorRow, read_recent_errors

@@ -14,7 +14,7 @@ from ...operations.access.actors import has_permission
 from ...shards import on_shard
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
-from ..common.lists import ReadOnlyListPage
+from ..common.base import ReadOnlyListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views
 
@@ -63,5 +63,5 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
                 self.message_user(request, str(error), messages.WARNING)
             else:
                 text = _("Breaker %(name)s now lets a few jobs through.") % {"name": breaker.label}
-                text = views.tenant_labels.label_tenants(request, text)
+                text = views.tenancy.label_tenants(request, text)
                 self.message_user(request, text, messages.SUCCESS)

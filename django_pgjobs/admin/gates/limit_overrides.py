@@ -1,14 +1,14 @@
-"""The form that overrides a limit for one tenant or key.
+"""The form that overrides a limit for one tenant or key, and the confirmation that resumes it.
 
 A limit with ``per_tenant`` or ``by`` is counted separately for each tenant, or for each value of
 some arguments. The *stored key* is the text that identifies one of these parts: the tenant, if
 any, followed by the arguments as JSON. An override replaces the limit's numbers for one key, and
-an override of 0 pauses its jobs.
+an override of 0 pauses its jobs. Resuming removes those zeros, for all jobs or for one key.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 from django import forms
 from django.contrib import messages
@@ -23,12 +23,9 @@ from ...exceptions import OperationError
 from ...models import Limit
 from ...models.internal import LimitOverride
 from ...monitoring.durations import duration
-from ...operations.actions.limit_keys import (
-    find_limit_declarations,
-    override_key,
-    stored_key,
-)
-from ...operations.actions.limits import COLUMNS
+from ...operations.access.actors import Actor
+from ...operations.actions.limit_keys import find_limit_declarations, override_key, stored_key
+from ...operations.actions.limits import CHANGE_LIMIT, COLUMNS, override_limit
 from ...operations.typed_keys import read_key_part
 from ...schema.gate_names import LIMIT
 from ...shards import ask_each, on_shard
@@ -39,8 +36,9 @@ from ...utils.translation import gettext_lazy
 from ..common.base import ConfigAdmin, ExtraPagesAdmin, is_storable, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import TenantField, count_field
-from ..common.links import admin_url
+from ..common.links import admin_url, overview_url
 from ..common.timeouts import with_timeout
+from ..confirmations.base import Confirmation
 from .limit_pages import is_in_use, read_key_label
 from .limits import pause_removals, resume_field
 
@@ -118,7 +116,7 @@ def override_view(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Override the limit ``name`` for a stored ``key``, or else for one that the user enters."""
     if not page.has_change_permission(request):
         raise PermissionDenied
-    limit = find_limit(page, request)
+    limit = _find_limit(page, request)
     if not page.has_change_permission(request, limit):
         raise PermissionDenied
     key = request.GET.get("key", "")
@@ -148,7 +146,7 @@ def override_view(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     )
 
 
-def find_limit(page: ExtraPagesAdmin, request: HttpRequest) -> Limit:
+def _find_limit(page: ExtraPagesAdmin, request: HttpRequest) -> Limit:
     """Return the limit in ``?name=``, or raise Http404."""
     limit: Limit | None = page.get_object(request, request.GET.get("name", ""))
     if limit is None:
@@ -156,7 +154,7 @@ def find_limit(page: ExtraPagesAdmin, request: HttpRequest) -> Limit:
     return limit
 
 
-def check_key(key: str) -> None:
+def _check_key(key: str) -> None:
     """Raise Http404 unless a job can have this stored key."""
     tenant, arguments = split_key(key)
     if not is_storable(tenant or 0) or (arguments and not is_text(arguments, LONGEST)):
@@ -164,12 +162,12 @@ def check_key(key: str) -> None:
 
 
 def _form_for_key(data: Any, limit: Limit, key: str) -> OverrideForm:
-    check_key(key)
-    numbers = dict.fromkeys(COLUMNS) | read_override(limit, key)
+    _check_key(key)
+    numbers = dict.fromkeys(COLUMNS) | _read_override(limit, key)
     return OverrideForm(data, initial={"key": key, **numbers})
 
 
-def read_override(limit: Limit, key: str) -> dict[str, Any]:
+def _read_override(limit: Limit, key: str) -> dict[str, Any]:
     """Return the numbers of a key's own override; empty if it has none."""
     if not may_override_keys(get_connection()):
         return {}
@@ -194,7 +192,7 @@ def _save(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, form: Overr
     values = {"name": limit.name, "key": read_key_label(request, key)}
     page.message_user(request, text % values, messages.SUCCESS)
     if resume:
-        warn_if_paused(page, request, limit, key)
+        _warn_if_paused(page, request, limit, key)
     if isinstance(form, NewOverrideForm) and _is_unused(limit, key):
         text = _("No job is using this key right now. If you expected one, check the spelling.")
         page.message_user(request, text, messages.WARNING)
@@ -206,7 +204,7 @@ def _is_unused(limit: Limit, key: str) -> bool:
     return all(answer is False for answer in answers.values())
 
 
-def warn_if_paused(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
+def _warn_if_paused(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
     """Warn if jobs that were just resumed still can't start. Return whether it warned."""
     subject = f"{limit.name}/{key}" if key else limit.name
     is_paused = any(rule.is_zero for rule in list_limit_rules(get_connection(), [subject]))
@@ -234,10 +232,87 @@ def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
         others = _("The limit is paused for all jobs. An override applies once that is lifted.")
     tenant, arguments = split_key(key)
     # Without arguments, shared_key() returns the key that stands for the tenant as a whole.
-    if arguments and read_override(limit, shared_key({}, (), tenant_id=tenant)):
+    if arguments and _read_override(limit, shared_key({}, (), tenant_id=tenant)):
         inherited = _(
             "The tenant has an override too, on its own row. It applies where a field is empty, "
             "and its 0 pauses all keys."
         )
         return [scope, others, inherited]
     return [scope, others]
+
+
+class PausedLimit(NamedTuple):
+    """A limit, and one of its stored keys. The key is empty for all jobs."""
+
+    limit: Limit
+    key: str
+
+    def read_zero_options(self) -> list[str]:
+        """Return the names of the options that are overridden with 0 on the current shard."""
+        if self.key:
+            numbers = _read_override(self.limit, self.key)
+        else:
+            row = Limit.objects.filter(pk=self.limit.pk).first()
+            numbers = {option: getattr(row, column, None) for option, column in COLUMNS.items()}
+        return [option for option, number in numbers.items() if number == 0]
+
+    def resume(self, actor: Actor, reason: str) -> bool:
+        """Remove the zeros on the current shard, and return whether there were any."""
+        # Setting an option to None removes its override.
+        removals: dict[str, Any] = dict.fromkeys(self.read_zero_options())
+        if not removals:
+            return False
+        if self.key:
+            override_key(actor, self.limit.name, self.key, reason, **removals)
+        else:
+            override_limit(actor, self.limit.name, reason, **removals)
+        return True
+
+
+class _Resume(Confirmation[PausedLimit]):
+    """Removes only the overrides of 0. Another override may be what a customer's plan allows."""
+
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
+        limit = _find_limit(page, request)
+        if not page.has_change_permission(request, limit):
+            raise PermissionDenied
+        key = request.GET.get("key", "")
+        _check_key(key)
+        return self.confirm(page, request, PausedLimit(limit, key))
+
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit
+    ) -> dict[str, Any]:
+        limit, key = subject
+        if key:
+            title = _("Resume limit %(name)s for %(key)s?")
+            effect = _("This removes the override of 0. Any other override stays.")
+        else:
+            title = _("Resume limit %(name)s?")
+            effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
+        return {
+            "title": title % {"name": limit.name, "key": read_key_label(request, key)},
+            "paragraphs": [effect],
+            "button": _("Resume"),
+            "back": overview_url(request),
+        }
+
+    def perform(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
+    ) -> HttpResponse | None:
+        limit, key = subject
+        reason = form.cleaned_data["reason"]
+        try:
+            # A shard that was down during an earlier attempt has zeros that the others don't.
+            answers = ask_each(lambda: subject.resume(request.user, reason), get_shards())
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        lifted = any(answers.values())
+        if not _warn_if_paused(page, request, limit, key):
+            text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
+            page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
+        return HttpResponseRedirect(overview_url(request))
+
+
+RESUME: Final[_Resume] = _Resume(permission=CHANGE_LIMIT)

@@ -8,9 +8,12 @@ bounds of ``range()``: it has the names from the first up to, but not including,
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from django.db.models import Model, Q, QuerySet
@@ -19,7 +22,9 @@ from django.utils import timezone
 
 from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
+from ...definitions.gates.limits import Limit as Declaration
 from ...models import ActiveJob, Breaker, Limit, Quota
+from ...models.internal import JobSeat, LimitOverride, LimitUse
 from ...monitoring.durations import duration, local_time
 from ...monitoring.tenant_keys import read_tenant_labels
 from ...operations.access.actors import has_permission
@@ -27,18 +32,19 @@ from ...operations.actions import MANAGE_BREAKER
 from ...operations.actions.limit_keys import find_limit_declarations
 from ...operations.actions.limits import CHANGE_LIMIT
 from ...operations.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
+from ...operations.typed_keys import read_keys
 from ...schema.gate_names import GROUP, LIMIT
+from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
+from ...utils.parsing import ParseError
 from ...utils.parsing.tenants import hash_text_key
 from ...utils.translation import gettext as _
-from ..common.base import may_see_payloads
+from ..common.base import ListPage, may_see_payloads
 from ..common.charts import Sparkline, sparkline
-from ..common.lists import ListPage
 from ..common.pagers import Paged, Pager, search_text
 from ..common.timeouts import with_timeout
 from ..jobs.tables import visible_jobs
-from .limit_search import find_prefixes
 
 #: Counts of blocked jobs stop here.
 COUNT_AT_MOST: Final = 10_000
@@ -55,6 +61,9 @@ _GROUPS_PER_PAGE: Final = 20
 #: Gates sort by code point, so these bound the texts that start with a prefix.
 _LOWEST_CHARACTER: Final = "\x01"
 _HIGHEST_CHARACTER: Final = "\U0010ffff"
+
+#: The most keys that a search takes from each table.
+_FOUND_AT_MOST: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,7 +232,7 @@ def _chart(hour: BreakerHour | None) -> Sparkline | None:
 def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     """Return the limits whose name or key starts with ``text``, or whose tenant it is."""
     names = Limit.objects.values_list("pk", flat=True) if text else ()
-    prefixes = [text, *(prefix for name in names for prefix in find_prefixes(name, text))]
+    prefixes = [text, *(prefix for name in names for prefix in _find_prefixes(name, text))]
     ranges = [_starting_with(prefix) for prefix in prefixes]
     # The text may be a tenant's string key, or else contain its id or UUID.
     if text:
@@ -231,6 +240,51 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     if (tenant := find_tenant_id(text)) is not None:
         ranges += _tenant_ranges(tenant)
     return _read_rows(request, ranges)
+
+
+def _find_prefixes(name: str, text: str) -> list[str]:
+    """Return the prefixes of a limit's gates in which a part of the key starts with ``text``.
+
+    A key's *parts* are its tenant and the value of each argument as JSON. Only a search for the
+    first part can use an index.
+    """
+    declarations = find_limit_declarations(name)
+    # The text as the beginning of a JSON string, without the closing quote.
+    open_string = json.dumps(text, ensure_ascii=False).removesuffix('"')
+    starts = {
+        text,
+        open_string,
+        *(key for limit in declarations for key in _possible_keys(limit, text)),
+    }
+    prefixes = [f"{name}/{start}" for start in starts]
+    has_several_parts = any(len(limit.by) + limit.per_tenant > 1 for limit in declarations)
+    if has_several_parts:
+        # No index serves this search, so its timeout must not hide the other results.
+        prefixes += with_timeout(partial(_search_later_parts, name, starts)) or []
+    return prefixes
+
+
+def _possible_keys(limit: Declaration, text: str) -> set[str]:
+    """Return how ``text`` would be stored as the value of each of the limit's ``by`` arguments."""
+    keys: set[str] = set()
+    for argument in limit.by:
+        with suppress(ParseError):
+            keys.update(read_keys(limit, argument, text))
+    return keys
+
+
+def _search_later_parts(name: str, starts: set[str]) -> list[str]:
+    """Return the gates in which a key part other than the first begins with one of ``starts``."""
+    columns: dict[type[Model], str] = {ActiveJob: "held_by", JobSeat: "gate", LimitUse: "gate"}
+    if may_override_keys(get_connection()):
+        columns[LimitOverride] = "gate"
+    gates: set[str] = set()
+    for model, column in columns.items():
+        in_limit = Q((f"{column}__startswith", f"{LIMIT}{name}/"))
+        has_part = Q(*((f"{column}__contains", f",{start}") for start in starts), _connector=Q.OR)
+        matches = model._default_manager.filter(in_limit, has_part).values_list(column, flat=True)
+        gates.update(matches.distinct()[:_FOUND_AT_MOST])
+    return [gate.removeprefix(LIMIT) for gate in gates]
 
 
 def _tenant_ranges(tenant: int) -> list[tuple[str, str]]:

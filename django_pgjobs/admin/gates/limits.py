@@ -13,10 +13,9 @@ from ...exceptions import ShardUnavailable
 from ...models import Limit
 from ...shards import on_shard
 from ...utils.translation import gettext_lazy
-from ..common.base import ConfigAdmin, reason_field
+from ..common.base import ConfigAdmin, ListPage, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import count_field
-from ..common.lists import ListPage
 from ..common.shards import report_outage
 from ..lazy import views
 
@@ -69,7 +68,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
     change_form_template = "pgjobs/limit.html"
     pages: ClassVar[Any] = {
         "override": lambda: views.limit_overrides.override_view,
-        "resume": lambda: views.limit_pauses.RESUME.view,
+        "resume": lambda: views.limit_overrides.RESUME.view,
     }
     fields: ClassVar[Any] = (
         "name",

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from typing import Any, ClassVar, Final, NamedTuple
 
 from django import forms
@@ -45,12 +46,14 @@ from ..common.links import admin_url
 from ..common.missing_rows import redirect_from_missing
 from ..confirmations.base import Confirmation
 from .clone_form import CloneForm
-from .handler_state import INSPECT_FOR
 from .model_admins import JOB_ACTIONS
 from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
 _WAITING: Final = _UNFINISHED - {JobStatus.RUNNING}
+
+#: How long a worker keeps the stack and log up to date after the button was pressed.
+_INSPECT_FOR: Final = timedelta(minutes=5)
 
 
 class TimeForm(forms.Form):
@@ -380,7 +383,7 @@ def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _inspect(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    is_asked = start_inspection(user, job.pk, duration=INSPECT_FOR) is not None
+    is_asked = start_inspection(user, job.pk, duration=_INSPECT_FOR) is not None
     text = _("The worker has been asked to report the job's stack and log for five minutes.")
     return Result(text if is_asked else "", job.pk)
 

@@ -1,14 +1,16 @@
-"""The page of one job: its state, why it's waiting, and its history."""
+"""The page of one job: its state, why it's waiting, and its timeline of attempts and redrives."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
 
 from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
+from django.utils import timezone
 
 from ...arguments.codec import Typed
 from ...arguments.payloads import decode_stored, not_stored_reason
@@ -21,9 +23,11 @@ from ...definitions.privacy.encryption import stored_arguments
 from ...definitions.privacy.masking import mask, mask_arguments, show_arguments
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...handler.encryption import CURSOR, RESULT
+from ...handler.encryption import CURSOR, RESULT, show_log
+from ...handler.inspections import Inspection, read_inspection
 from ...handler.typed_results import result_data_for_display
-from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
+from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
+from ...models.jobs import id_of_completing_job
 from ...monitoring.database.findings import format_number
 from ...monitoring.diagnosis import Condition, diagnose_row
 from ...monitoring.jobs.lock_waits import explain_lock_wait
@@ -43,22 +47,20 @@ from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url, parse_url_id
 from ..common.markup import short_class_name
-from ..common.pagers import Pager
+from ..common.pagers import Paged, Pager
 from ..common.timeouts import with_timeout
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
-from ..steps.timeline import send_url
+from ..steps.timeline import TimelineRow, send_url
 from ..steps.workflow import Workflow, read_workflow
 from .actions import actions_for_job
 from .clone_form import CloneForm
 from .code import format_enqueue_code
-from .columns import progress_bar
+from .columns import error_text, progress_bar
 from .counts import Count, count_jobs
-from .events import link_workers, list_events
 from .facts import find_usual_times
-from .handler_state import HandlerState, read_handler_state
-from .headlines import job_headline
+from .headlines import is_task_retry, job_headline
 from .list_page import TITLES
 from .relatives import find_clones, find_schedule, link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
@@ -73,6 +75,13 @@ _CUT_LENGTH: Final = 1_000
 
 #: The number of finished jobs with the same name that the typical run time is based on.
 _USUAL_SAMPLE_SIZE: Final = 1_000
+
+#: The state whose color an attempt's outcome gets. Other outcomes get the color of ``failed``.
+_OUTCOME_COLORS: Final = {
+    "released": "retryable",
+    "snoozed": "retryable",
+    "cancelled": "cancelled",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +103,50 @@ class Failure:
     count: int
     claim: int
     release: str
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerState:
+    """What a job's worker has reported about its handler.
+
+    Attributes:
+        inspection: None until the worker has answered.
+        frames: The frames that are in the project's own code.
+        count: The total number of frames.
+        is_live: Whether the worker is still asked to report.
+    """
+
+    inspection: Inspection | None
+    frames: list[Frame]
+    count: int
+    is_live: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A past or upcoming event in a job's timeline.
+
+    Attributes:
+        at: The time.
+        text: The description.
+        color: The state whose color to use, or empty for plain text.
+        detail: A second line of text.
+        took: The attempt's duration.
+        worker: The id of the worker that ran the attempt.
+        worker_url: Its page, if it is still running and the user may see it.
+        claim: The attempt's claim number, if it has an error to link to.
+        log: The handler's log, or None if the user may not see payloads.
+    """
+
+    at: datetime | None
+    text: str
+    color: str = ""
+    detail: str = ""
+    took: timedelta | None = None
+    worker: str = ""
+    claim: int | None = None
+    log: str | None = None
+    worker_url: str = ""
 
 
 class _Explanation(NamedTuple):
@@ -151,7 +204,7 @@ def show_job(page: ExtraPagesAdmin, request: HttpRequest, object_id: str) -> Htt
         repeats_failure=workflow.repeated_failure is not None,
         is_restarted=explanation.is_restarted,
     )
-    events = list_events(workflow, attempt_page, shows_payloads=shows_payloads)
+    events = _list_events(workflow, attempt_page, shows_payloads=shows_payloads)
     return page.render(
         request,
         "pgjobs/job.html",
@@ -185,7 +238,7 @@ def show_job(page: ExtraPagesAdmin, request: HttpRequest, object_id: str) -> Htt
         ),
         query=find_query(connection, job.pk) if shows_payloads and is_running else None,
         handler=_read_running_handler(job) if shows_payloads else None,
-        events=link_workers(request, events),
+        events=_link_workers(request, events),
         shows_workers=tenants is None,
         attempts=attempt_page,
         log_note=explain_missing_log(job, attempts) if shows_payloads else "",
@@ -249,9 +302,15 @@ def _with_job_links(
 
 
 def _read_running_handler(job: ActiveJob | CompletedJob) -> HandlerState | None:
-    if isinstance(job, ActiveJob) and job.status == JobStatus.RUNNING:
-        return read_handler_state(job)
-    return None
+    """Return the stack and log of a running job, or None if nobody has asked for them."""
+    if not (isinstance(job, ActiveJob) and job.status == JobStatus.RUNNING):
+        return None
+    inspection = read_inspection(job)
+    is_live = job.inspect_until is not None and job.inspect_until > timezone.now()
+    if inspection is None and not is_live:
+        return None
+    stack = inspection.stack if inspection else ""
+    return HandlerState(inspection, own_frames(stack), count_frames(stack), is_live)
 
 
 def _read_usual_run_time(job: ActiveJob | CompletedJob) -> UsualTime | None:
@@ -429,3 +488,104 @@ def show_result(job: CompletedJob) -> str | None:
         return display(decode_stored(result_data_for_display(result)))
     except UndecodablePayload:
         return str(result)
+
+
+def _list_events(
+    workflow: Workflow, attempt_page: Paged[JobAttempt], *, shows_payloads: bool
+) -> list[Event]:
+    """Return the events for one page of a job's attempts, oldest first.
+
+    ``attempt_page`` has the newest attempt first. Only the page with the latest attempts ends with
+    the job's current state, and not even that one if the job is suspended at a wait.
+    """
+    job = workflow.job
+    is_newest = not attempt_page.previous
+    attempts = attempt_page[::-1]
+    events = list(
+        _past_events(
+            job, attempts, workflow.rows, is_newest=is_newest, shows_payloads=shows_payloads
+        )
+    )
+    if is_newest and not workflow.wait:
+        events += _last_events(job, shows_payloads=shows_payloads)
+    return events
+
+
+def _past_events(
+    job: ActiveJob | CompletedJob,
+    attempts: Sequence[JobAttempt],
+    steps: Sequence[TimelineRow],
+    *,
+    is_newest: bool,
+    shows_payloads: bool,
+) -> Iterator[Event]:
+    """Yield the timeline's events for the enqueue, each of ``attempts``, and each redrive.
+
+    ``attempts`` are oldest first, and ``is_newest`` says that they include the latest one.
+    """
+    yield Event(job.created_at, _("Enqueued"))
+    generation = 0
+    for attempt in attempts:
+        if attempt.generation > generation:
+            generation = attempt.generation
+            yield Event(attempt.started_at, _("Retried manually"))
+        values = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
+        outcome = attempt.outcome
+        # A step's failure and a suspension are both stored as a snooze.
+        if outcome == "snoozed" and attempt.fingerprint:
+            outcome = "failed"
+            values["outcome"] = _("failed in a step")
+        elif outcome == "snoozed" and any(row.waits_at(attempt.finished_at) for row in steps):
+            values["outcome"] = _("suspended")
+        if is_task_retry(job, attempt):
+            text = _("the task asked for a retry")
+        else:
+            text = _("attempt %(attempt)d %(outcome)s") % values
+        has_killed_job = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
+        color = "dead" if has_killed_job else _OUTCOME_COLORS.get(outcome, "failed")
+        yield Event(
+            attempt.started_at,
+            text,
+            color,
+            detail=error_text(attempt, shows_payloads=shows_payloads),
+            took=attempt.duration,
+            worker=attempt.worker_id,
+            claim=attempt.claim if attempt.error_class else None,
+            log=show_log(job.pk, attempt.log) if shows_payloads else None,
+        )
+    if is_newest and job.generation > generation:
+        yield Event(job.locked_at or job.scheduled_at, _("Retried manually"))
+
+
+def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
+    """Yield the event for the job's current state, if that has no row among the attempts."""
+    values = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
+    worker = job.locked_by or ""
+    match job:
+        case ActiveJob(status=JobStatus.RUNNING):
+            text = _("attempt %(attempt)d running") % values
+            yield Event(job.locked_at, text, "running", worker=worker)
+        case CompletedJob() if id_of_completing_job(job):
+            # Another job has done this job's work.
+            yield Event(job.completed_at, _("completed without running"), "completed")
+        case CompletedJob(status=JobStatus.COMPLETED):
+            text = _("attempt %(attempt)d completed") % values
+            took = job.completed_at - job.locked_at if job.locked_at else None
+            log = show_log(job.pk, job.log) if shows_payloads else None
+            yield Event(job.locked_at, text, "completed", took=took, worker=worker, log=log)
+        case CompletedJob(status=JobStatus.CANCELLED):
+            yield Event(job.completed_at, _("cancelled"), "cancelled")
+        case ActiveJob(status=JobStatus.SCHEDULED | JobStatus.FAILED | JobStatus.RETRYABLE):
+            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % values)
+
+
+def _link_workers(request: HttpRequest, events: list[Event]) -> list[Event]:
+    """Add the URL of each worker that still exists, if the user may view workers."""
+    ids = {event.worker for event in events if event.worker}
+    if not (ids and has_permission(request.user, "django_pgjobs.view_jobworker")):
+        return events
+    urls = {
+        worker: admin_url(request, "jobworker", "change", worker)
+        for worker in JobWorker.objects.filter(pk__in=ids).values_list("pk", flat=True)
+    }
+    return [replace(event, worker_url=urls.get(event.worker, "")) for event in events]

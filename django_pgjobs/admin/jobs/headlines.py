@@ -21,8 +21,7 @@ from ...states import EndReason, JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
-from ..common.columns import format_local_time
-from ..common.markup import short_class_name
+from ..common.markup import format_local_time, short_class_name
 from .columns import format_run_time, progress_text, running_for
 
 _LONGEST_ESTIMATE: Final = timedelta(days=365)

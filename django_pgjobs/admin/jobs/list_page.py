@@ -1,4 +1,4 @@
-"""The job list, across both tables: tabs with counts, filters, search, pagination and CSV.
+"""The job list, across both tables: tabs with counts, filters, search, pages and bulk buttons.
 
 Each tab lists one *state*. Most states are a value of the column ``status``. But snoozed jobs,
 waiting workflows and workflows that retry a step are three states that share one status.
@@ -20,19 +20,29 @@ from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.urls import NoReverseMatch
+from django.utils.http import urlencode
 from django.utils.text import Truncator
 
+from ...models.steps import JobStep
 from ...monitoring.tenant_keys import tenant_labels_for_jobs
 from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, JobStatus
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ExtraPagesAdmin, may_see_payloads
-from ..common.links import admin_url
+from ..common.links import admin_url, is_on_site
 from ..common.tenancy import shows_tenants
 from ..common.timeouts import cached_with_timeout, with_timeout
-from ..confirmations.bulk import REDRIVE
-from .bulk_buttons import offer_bulk_buttons
+from ..confirmations.bulk import (
+    CANCEL,
+    MOVE,
+    PURGE_FINISHED,
+    PURGE_UNFINISHED,
+    REDRIVE,
+    RESCHEDULE,
+    BulkConfirmation,
+)
+from ..confirmations.bulk_forms import LIST_PARAMETER
 from .columns import COLUMNS, Column, preview_arguments
 from .counts import Count, count_jobs
 from .export import export_jobs
@@ -72,6 +82,22 @@ TITLES: Final[dict[State | None, Any]] = {
     JobStatus.CANCELLED: gettext_lazy("Cancelled jobs"),
 }
 
+_RETRYING: Final = frozenset({JobStatus.FAILED, WorkflowState.STEP_RETRY})
+
+#: The labels of each bulk action's two buttons: for the selected jobs, and for all matching ones.
+#: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
+_BULK_BUTTON_LABELS: Final = {
+    "cancel": (gettext_lazy("Cancel selected…"), gettext_lazy("Cancel all %(count)s…")),
+    "redrive": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
+    "reschedule": (
+        gettext_lazy("Reschedule selected…"),
+        gettext_lazy("Reschedule all %(count)s…"),
+    ),
+    "retry": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
+    "move": (gettext_lazy("Move selected…"), gettext_lazy("Move all %(count)s…")),
+    "purge": (gettext_lazy("Delete selected…"), gettext_lazy("Delete all %(count)s…")),
+}
+
 
 @dataclass(frozen=True, slots=True)
 class Tab:
@@ -82,6 +108,21 @@ class Tab:
     count: str | None
     is_current: bool
     meaning: Any = ""
+
+
+@dataclass(frozen=True, slots=True)
+class BulkButtons:
+    """The two buttons of a bulk action: for the selected jobs, and for all matching jobs.
+
+    Both lead to the action's confirmation page.
+    ``address_of_all`` is None if no URL selects exactly the list's jobs.
+    """
+
+    label: str
+    address: str
+    label_of_all: str
+    address_of_all: str | None
+    is_primary: bool
 
 
 def show_jobs(
@@ -114,7 +155,7 @@ def show_jobs(
             error_message = _("The search timed out. Narrow it down by queue, job or time.")
         elif not result.jobs and any(request.GET.get(name) for name in _FILTERS):
             error_message = job_filter.search.hint
-            notes = explain_empty(request, form, jobs, partial(_find_first_match, jobs))
+            notes = explain_empty(request, form, jobs)
     # The matching jobs, if they all fit on this page.
     all_matches = result.jobs if result and result.next is None and not position else None
     counts = _count_by_state(request, jobs, job_filter, state, all_matches) if job_filter else {}
@@ -122,7 +163,7 @@ def show_jobs(
     buttons = []
     is_filter_inexact = False
     if state and job_filter:
-        buttons = offer_bulk_buttons(request, state, job_filter, counts, all_matches)
+        buttons = _offer_bulk_buttons(request, state, job_filter, counts, all_matches)
         is_filter_inexact = job_filter.as_bulk_parameters(LISTS_BY_STATE[state].model) is None
     shown_page = result or Page(jobs=[], next=None, is_cut=False)
     # What the cells show besides a job's own row, such as its last error.
@@ -168,13 +209,6 @@ def read_page_in_time(
     """Read a page. If that times out, examine fewer rows, so that the user can still continue."""
     read = partial(read_page, jobs, state, job_filter, position=position, size=size)
     return with_timeout(read) or with_timeout(partial(read, is_short=True))
-
-
-def _find_first_match(
-    jobs: dict[Any, models.QuerySet[Any]], job_filter: JobListFilter
-) -> list[Any]:
-    page = with_timeout(lambda: read_page(jobs, None, job_filter, position=None, size=1))
-    return page.jobs if page else []
 
 
 def _error_text(form: JobFilterForm) -> str:
@@ -337,3 +371,84 @@ def _order_label(request: HttpRequest, state: State | None) -> str:
     if state == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
     return str((LISTS_BY_STATE[state] if state else WHOLE_TABLE_LISTS[0]).order_label)
+
+
+def _offer_bulk_buttons(
+    request: HttpRequest,
+    state: State,
+    job_filter: JobListFilter,
+    counts: dict[str, Count],
+    all_matches: list[Any] | None,
+) -> list[BulkButtons]:
+    """Return the bulk actions that the user may take on a tab's jobs, most likely first.
+
+    Each covers exactly the jobs that the list has. ``all_matches`` are those jobs, or None if they
+    don't fit on the page.
+    """
+    model = "completedjob" if state in FINAL else "activejob"
+    count = counts.get(state) if all_matches is None else Count(len(all_matches))
+    can_match = job_filter.can_match_status(LISTS_BY_STATE[state].status)
+    if count == Count(0) or not can_match or not is_on_site(request, model):
+        return []
+    selection = _select_all(state, job_filter, counts, all_matches)
+    way_back = {LIST_PARAMETER: request.GET.urlencode()}
+    query = selection and urlencode(selection | way_back, doseq=True)
+    buttons = []
+    for action in _actions_for(state):
+        if action.is_allowed(request):
+            is_retry = action is RESCHEDULE and state in _RETRYING
+            label, label_of_all = _BULK_BUTTON_LABELS["retry" if is_retry else action.name]
+            url = admin_url(request, model, action.name)
+            buttons.append(
+                BulkButtons(
+                    label=str(label),
+                    address=url,
+                    label_of_all=label_of_all % {"count": count or ""},
+                    address_of_all=f"{url}?{query}" if query else None,
+                    is_primary=is_retry or action is REDRIVE,
+                )
+            )
+    return buttons
+
+
+def _select_all(
+    state: State,
+    job_filter: JobListFilter,
+    counts: dict[str, Count],
+    all_matches: list[Any] | None,
+) -> dict[str, Any] | None:
+    """Return the parameters that select a tab's jobs: its filter if possible, or else the ids."""
+    job_list = LISTS_BY_STATE[state]
+    parameters = job_filter.as_bulk_parameters(job_list.model)
+    if parameters is not None and _is_alone_in_status(state, counts):
+        return {"status": str(job_list.status)} | parameters
+    return {"id": [job.pk for job in all_matches]} if all_matches else None
+
+
+def _is_alone_in_status(state: State, counts: dict[str, Count]) -> bool:
+    """Return whether a filter by status stays within this tab.
+
+    If other tabs share this one's status, they must be empty.
+    """
+    shares_its_status = bool(LISTS_BY_STATE[state].extra_filter)
+    if not shares_its_status:
+        return True
+    others = {JobStatus.RETRYABLE, *WorkflowState} - {state}
+    if all(counts.get(other) == Count(0) for other in others):
+        return True
+    # Without stored steps there are no workflows, so all jobs with this status are snoozed.
+    return state == JobStatus.RETRYABLE and not JobStep.objects.exists()
+
+
+def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
+    if state == JobStatus.COMPLETED:
+        return ()
+    if state in FINAL:
+        return REDRIVE, PURGE_FINISHED
+    if state == JobStatus.RUNNING:
+        return (CANCEL,)
+    if state == WorkflowState.WAITING:
+        return CANCEL, MOVE, PURGE_UNFINISHED
+    if state in _RETRYING:
+        return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED
+    return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

@@ -31,7 +31,6 @@ from ...states import JobStatus
 from ...utils.parsing import ParseError, parse_datetime, parse_id, parse_ids
 from ...utils.translation import gettext as _
 from ..common.base import BIGINT, is_storable
-from . import search_patterns as patterns
 from .search_terms import Argument, Error, ScheduleName, Tag, Term, Text, Time
 
 #: The lookup that selects jobs by a tuple of ids.
@@ -75,6 +74,57 @@ _MAX_TEXT_LENGTH: Final = 10_000
 
 #: Straightens curly quotes, and removes invisible characters that come with pasted text.
 _TYPOGRAPHY: Final = str.maketrans("“”„\u2018\u2019", '"""\'\'', "\u200b\u200e\u200f\u2060\ufeff")
+
+#: A number that may be an id, such as ``17`` or ``#17``.
+_NUMBER: Final = r"#?[0-9]{1,19}"
+
+#: Nothing but numbers, perhaps after a word: ``job #17``, ``17, 18``.
+_ID_LIST: Final = re.compile(r"(?:(?:job|id)[ :] ?)?[#0-9][#0-9,;.\s]*", re.I)
+
+#: The URL of a job, a batch or their lists in the admin.
+_ADMIN_URL: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
+
+#: The job's id in a line of a worker's log.
+_WORKER_LOG_LINE: Final = re.compile(
+    r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
+)
+
+#: The task's id in a line of Celery's log, such as ``shop.tasks.mail[UUID]``.
+_CELERY_LOG_LINE: Final = re.compile(r"\b[\w.]+\[([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\]")
+
+#: An id within other text, such as ``job_id=17`` or ``#17``. One of the two groups has the id.
+_MENTIONED_ID: Final = re.compile(
+    r"(?:\bjob[ _]?id|\bjob|\bid)[\"']?\s?[=:]?\s?[\"'#]?([0-9]{1,19})\b"
+    r"|(?:#|Job: \S+ )([0-9]{1,19})\b",
+    re.I,
+)
+
+#: An exception's class and its colon. The group leaves out the module.
+_EXCEPTION: Final = re.compile(r"(?<!\S)(?:\w+\.)*([A-Z][A-Z0-9_]*[a-z]\w*): ")
+
+#: A date in one of the common formats, optionally with a time and a zone.
+_TIME: Final = (
+    r"(?:\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}|\d\d?/\d\d?/\d{4}"
+    r"|[a-z]{3,9}\.? \d\d?, \d{4}|\d\d? [a-z]{3,9} \d{4}|today|yesterday)"
+    r"(?:(?:T|,? )\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]\.?m\b\.?)?"
+    r"(?:Z| UTC| ?[+-]\d\d(?::?\d\d)?)?(?:\[[\w/+-]+\])?)?"
+)
+
+#: One term, such as ``queue:email`` or ``order_id=7``. It may start with a ``name``, a ``sign``
+#: (":" or "=") and ``space``. The value follows, in exactly one of the ``_VALUE_GROUPS``:
+#:
+#: - ``double`` or ``single``: a text in such quotes.
+#: - ``time``: a date, perhaps with a time.
+#: - ``bare``: any other word.
+_TERM: Final = re.compile(
+    rf"""[\s,;]*
+    (?:(?P<name>[^\W\d][\w.]*)\s*(?P<sign>=|:(?!//))(?P<space>\s*))?
+    (?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'(?!\w)
+      |(?P<time>(?-x:{_TIME}))(?![^\s,;])
+      |(?P<bare>\S*[^\s,;]))[,;]*""",
+    re.X | re.I,
+)
+_VALUE_GROUPS: Final = ("double", "single", "time", "bare")
 
 
 class SearchError(Exception):
@@ -179,11 +229,11 @@ def _read_reference(text: str, tenants: Collection[int] | None) -> Search | None
     """Return the search for a text that points to jobs: ids, an admin URL or a log line."""
     if ids := _read_id_list(text):
         return Search({ID_LOOKUP: ids})
-    if admin_url_match := patterns.ADMIN_URL.search(text):
+    if admin_url_match := _ADMIN_URL.search(text):
         return _read_url(admin_url_match, text, tenants)
-    if logged_ids := patterns.WORKER_LOG_LINE.findall(text):
+    if logged_ids := _WORKER_LOG_LINE.findall(text):
         return Search({ID_LOOKUP: _parse_ids(logged_ids)})
-    if celery_match := patterns.CELERY_LOG_LINE.search(text):
+    if celery_match := _CELERY_LOG_LINE.search(text):
         task_id = celery_match[1]
         return Search(terms=(Text(task_id),), phrase=Text(text))
     return None
@@ -191,7 +241,7 @@ def _read_reference(text: str, tenants: Collection[int] | None) -> Search | None
 
 def _find_mentioned_ids(text: str) -> tuple[int, ...]:
     """Return the ids that are written like ``job_id=17`` or ``#17`` anywhere in the text."""
-    return _parse_ids([first or second for first, second in patterns.MENTIONED_ID.findall(text)])
+    return _parse_ids([first or second for first, second in _MENTIONED_ID.findall(text)])
 
 
 def _parse_ids(texts: list[str]) -> tuple[int, ...]:
@@ -206,7 +256,7 @@ def _parse_ids(texts: list[str]) -> tuple[int, ...]:
 
 def _read_id_list(text: str) -> tuple[int, ...]:
     """Return the ids if the text has nothing else, such as ``#1317`` or ``17, 18``."""
-    if not patterns.ID_LIST.fullmatch(text):
+    if not _ID_LIST.fullmatch(text):
         return ()
     # Try one id first, because a list refuses "1,317" as ambiguous.
     with suppress(ParseError):
@@ -241,7 +291,7 @@ def _read_error(text: str) -> Error | None:
     # In a traceback, the exception follows the last frame. Otherwise, it must start the text.
     _earlier_frames, frame_start, end = text.rpartition('File "')
     is_traceback = bool(frame_start)
-    match = patterns.EXCEPTION.search(end) if is_traceback else patterns.EXCEPTION.match(end)
+    match = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
     # "Queue: email" looks like an exception, but is a prefix with its value.
     if match is None or (not is_traceback and match[1].lower() in _PREFIXES):
         return None
@@ -271,8 +321,8 @@ class _TermCollector:
     hint: str = ""
 
     def add(self, term: re.Match[str]) -> None:
-        """Add a match of ``patterns.TERM``, whose comment explains the groups."""
-        value = next(term[group] for group in patterns.VALUE_GROUPS if term[group] is not None)
+        """Add a match of ``_TERM``, whose comment explains the groups."""
+        value = next(term[group] for group in _VALUE_GROUPS if term[group] is not None)
         name = term["name"] or ""
         prefix = name.lower()
         looks_prefixed = term["sign"] == ":" and prefix in _PREFIXES and bool(value.strip())
@@ -348,7 +398,7 @@ def _read_terms(
     """Split a text into terms, and return their search."""
     collector = _TermCollector(tenants)
     position = 0
-    while term := patterns.TERM.match(text, position):
+    while term := _TERM.match(text, position):
         collector.add(term)
         position = term.end()
     search = collector.build_search(text)
@@ -364,7 +414,7 @@ def _with_search_by_id(search: Search, words: list[str], mentioned_ids: tuple[in
 
     ``words`` are the text's plain words, and ``mentioned_ids`` those written like ``job_id=17``.
     """
-    numbers = [word for word in words if re.fullmatch(patterns.NUMBER, word)]
+    numbers = [word for word in words if re.fullmatch(_NUMBER, word)]
     has_other_words = words != numbers
     has_unknown_prefix = bool(search.hint)
     if mentioned_ids and (has_other_words or has_unknown_prefix):

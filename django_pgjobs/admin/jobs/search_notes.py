@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -19,8 +19,10 @@ from ...utils.parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url
+from ..common.timeouts import with_timeout
 from .filters import PERIODS, JobFilterForm, JobListFilter, known_queues
 from .lists import find_states
+from .paging import read_page
 from .search import ID_LOOKUP, Search
 from .search_terms import Text
 
@@ -34,20 +36,8 @@ class Note:
     url: str = ""
 
 
-def explain_empty(
-    request: HttpRequest,
-    form: JobFilterForm,
-    tables: dict[Any, Any],
-    find: Callable[[JobListFilter], list[Any]],
-) -> list[Note]:
-    """Explain why a search found nothing.
-
-    Args:
-        request: The request for the list.
-        form: Its valid form.
-        tables: The jobs that the user may see, by model.
-        find: Returns some jobs in any state that match a filter.
-    """
+def explain_empty(request: HttpRequest, form: JobFilterForm, tables: dict[Any, Any]) -> list[Note]:
+    """Explain why a valid form found nothing in ``tables``, the jobs that the user may see."""
     search = form.wanted.search
     typed = form.data.get("q", "")
     notes = []
@@ -56,7 +46,8 @@ def explain_empty(
         notes.append(Note(_("Searched for: %(terms)s.") % {"terms": text}))
     if filters := list(_describe_filters(form)):
         notes.append(Note(_("Searched only in: %(filters)s.") % {"filters": "; ".join(filters)}))
-        if parts and (jobs := find(replace(form.wanted, columns={}, period=None))):
+        unfiltered = replace(form.wanted, columns={}, period=None)
+        if parts and (jobs := _find_first_match(tables, unfiltered)):
             text = _("Job #%(id)d (%(state)s) matches, but is outside this list.")
             (state,) = find_states(jobs[:1])
             text %= {"id": jobs[0].pk, "state": state.label}
@@ -71,6 +62,11 @@ def explain_empty(
             Note(_("It may also be a tenant."), _("Search tenants"), url + _search_url(typed))
         )
     return [*notes, *_list_other_shards(request, search)]
+
+
+def _find_first_match(tables: dict[Any, Any], job_filter: JobListFilter) -> list[Any]:
+    page = with_timeout(lambda: read_page(tables, None, job_filter, position=None, size=1))
+    return page.jobs if page else []
 
 
 def _search_url(text: str) -> str:

@@ -20,7 +20,7 @@ from ...models import CompletedJob, JobAttempt
 from ...schema.job_meta import SCHEDULE, TASK_ID
 from ...store.history import CLOCK_SKEW
 from ...utils.translation import gettext as _
-from ..common.columns import format_local_time
+from ..common.markup import format_local_time
 from .search_arguments import has_argument
 
 #: The characters of an error that are compared. Its start is enough to identify it.

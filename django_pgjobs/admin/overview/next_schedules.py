@@ -21,7 +21,7 @@ from ...store.monitoring.lists import list_runs
 from ...store.monitoring.tenant_keys import StoredKey
 from ..common.base import may_see_payloads
 from ..common.markup import short_class_name
-from ..schedules.states import in_state
+from ..schedules.list_page import in_state
 
 _SCHEDULES_AT_MOST: Final = 5
 

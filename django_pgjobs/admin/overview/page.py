@@ -47,7 +47,7 @@ from ...utils.translation import ngettext
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page
-from ..common.tenant_labels import visible_tenant_labels
+from ..common.tenancy import visible_tenant_labels
 from ..common.timeouts import cached_with_timeout, with_timeout
 from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, WEEK

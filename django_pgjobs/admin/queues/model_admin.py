@@ -18,10 +18,9 @@ from ...monitoring.durations import duration
 from ...shards import ask_each, on_shard
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
-from ..common.base import ConfigAdmin
+from ..common.base import ConfigAdmin, ListPage
 from ..common.edits import ChangeFormMixin, lock_row
 from ..common.fields import ShortDurationField
-from ..common.lists import ListPage
 from ..common.shards import report_outage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views

@@ -21,8 +21,8 @@ from ...store.monitoring.queues import (
     read_queues,
 )
 from ...store.monitoring.statistics import QueueHistory, read_history
+from ..common.base import ListPage
 from ..common.links import admin_url
-from ..common.lists import ListPage
 from ..common.timeouts import with_timeout
 from ..jobs.counts import Count
 from ..jobs.filters import known_queues

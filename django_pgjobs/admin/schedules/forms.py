@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Any, ClassVar, Final
 
 from django import forms
 from django.conf import settings
+from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.forms.fields import InvalidJSONInput
 
@@ -21,16 +22,13 @@ from ...arguments.inputs import from_person, from_schedule
 from ...arguments.payloads import decode_payload, decode_stored, encode_payload
 from ...arguments.typed_text import read_arguments, read_json
 from ...conf import get_settings
+from ...cron.dates import in_utc, read_date
 from ...cron.day_fields import refuse_ambiguous_days
 from ...cron.fields import CronError
 from ...cron.intervals import read_interval
-from ...cron.timetables import read_timing
+from ...cron.timetables import get_zone, read_timing
 from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
-from ...definitions.privacy.encryption import (
-    encrypt_arguments,
-    encrypted_names,
-    upcast_arguments,
-)
+from ...definitions.privacy.encryption import encrypt_arguments, encrypted_names, upcast_arguments
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import (
     LONGEST_JITTER,
@@ -58,12 +56,11 @@ from ...operations.schedules.upcoming import local_dates
 from ...policies import Overlap
 from ...producer.guards.secrets import warn_if_arguments_look_secret
 from ...producer.options import to_model_datetime
-from ...utils.parsing import ParseError, parse_time_zone
+from ...utils.parsing import ParseError, parse_date, parse_datetime, parse_time_zone
 from ...utils.parsing.tenants import with_entered_key
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.fields import ShortDurationField, without_signature
-from .dates import date_field, read_typed_date
 
 #: Maps form fields to the arguments of ScheduleOptions.
 _OPTIONS = {
@@ -101,20 +98,27 @@ class PayloadField(forms.JSONField):
         return initial if self.disabled else InvalidJSONInput(data or "")
 
 
+def _date_field(label: Any, help_text: Any) -> forms.CharField:
+    """Return a text field, because Django's would read the time in the user's zone."""
+    return forms.CharField(
+        label=label, help_text=help_text, required=False, widget=AdminTextInputWidget
+    )
+
+
 class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     """Validates a schedule the same way as one that is declared in code."""
 
     #: The user whose tenants the arguments may name.
     actor: Actor = None
 
-    start_at = date_field(
+    start_at = _date_field(
         gettext_lazy("Start date"),
         gettext_lazy(
             "No runs before this, such as 2027-01-04 09:00 in the schedule's time zone. For an "
             "interval, it is the first run, and is saved in the expression."
         ),
     )
-    end_at = date_field(
+    end_at = _date_field(
         gettext_lazy("End date"),
         gettext_lazy("No runs after this. A date without a time includes that day."),
     )
@@ -448,3 +452,22 @@ def _validate_options(**options: Any) -> None:
         ScheduleOptions(**options)
     except InvalidSchedule as error:
         raise ValidationError(str(error)) from None
+
+
+def read_typed_date(name: str, text: str, timezone: str) -> datetime | None:
+    """Read ``start_at`` or ``end_at`` in the schedule's time zone, or raise a ValidationError."""
+    if not text:
+        return None
+    try:
+        return in_utc(read_date(name, _parse_date_or_datetime(text, timezone), timezone), timezone)
+    except ParseError as error:
+        raise ValidationError({name: error.translated}) from None
+    except InvalidSchedule:
+        raise ValidationError({name: _("%(value)s is out of range.") % {"value": text}}) from None
+
+
+def _parse_date_or_datetime(text: str, timezone: str) -> date:
+    try:
+        return parse_date(text)
+    except ParseError:
+        return parse_datetime(text, zone=get_zone(timezone))

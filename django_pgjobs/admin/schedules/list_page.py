@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from django import forms
 from django.db import models
-from django.db.models import Case, Q, Value, When
+from django.db.models import Case, Min, Q, Value, When
 from django.db.models.functions import Now
 from django.http import HttpRequest, HttpResponse
 from django.utils import timezone
@@ -22,23 +22,25 @@ from django.utils.formats import date_format
 
 from ...conf import get_connection
 from ...exceptions import InvalidSchedule
-from ...models import AuditEntry, CronSchedule
+from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
 from ...monitoring.durations import local_time
 from ...operations.access.actors import User
 from ...operations.actions import schedules
 from ...operations.schedules.schedule_warnings import list_schedule_warnings
 from ...operations.schedules.upcoming import is_active, list_upcoming
 from ...operations.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
+from ...policies import NEVER
 from ...states import JobStatus
+from ...store.history import CLOCK_SKEW
 from ...store.monitoring.lists import RunRow, list_runs
 from ...utils.translation import gettext as _
+from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin
 from ..common.charts import SPARKLINE_HEIGHT
 from ..common.pagers import Paged, Pager, search_text
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from .descriptions import describe_cron
-from .states import LATE_AFTER, STATES, in_state
 from .waiting_runs import describe_waiting_runs, warn_of_waiting_runs
 
 SHOWN: Final = 100
@@ -52,6 +54,21 @@ _FURTHER_TIMES: Final = 3
 _BAR_WIDTH: Final = 6
 
 _FAILED: Final = frozenset({JobStatus.DEAD.value, JobStatus.CANCELLED.value})
+
+#: A schedule is late once it has been due for this long.
+_LATE_AFTER: Final = timedelta(minutes=1)
+
+#: ``CronSchedule.has_ended`` as a condition.
+_HAS_ENDED: Final = Q(next_run_at__year__gte=NEVER.year)
+
+#: The states by which the list can be filtered.
+_STATES: Final = {
+    "active": gettext_lazy("Active"),
+    "failing": gettext_lazy("Failing"),
+    "paused": gettext_lazy("Paused"),
+    "ended": gettext_lazy("Ended"),
+    "removed": gettext_lazy("Removed from code"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,12 +120,12 @@ def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict
         rows = rows.filter(enabled=enabled == "1")
     if text := search_text(request):
         rows = rows.filter(_matching(rows, text))
-    state = next((name for name in STATES if name == request.GET.get("state")), "")
+    state = next((name for name in _STATES if name == request.GET.get("state")), "")
 
     def read_page() -> Paged[ScheduleSummary]:
         return read_schedules(in_state(rows, state) if state else rows, Pager(request, SHOWN))
 
-    return {"schedules": with_timeout(read_page), "text": text, "state": state, "states": STATES}
+    return {"schedules": with_timeout(read_page), "text": text, "state": state, "states": _STATES}
 
 
 def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
@@ -120,6 +137,30 @@ def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
     if (tenant := find_tenant_id(text)) is not None:
         tenants.append(tenant)
     return Q(name__icontains=text) | Q(tenant_id__in=tenants)
+
+
+def in_state(rows: models.QuerySet[CronSchedule], state: str) -> models.QuerySet[CronSchedule]:
+    """Return the schedules in one of ``_STATES``. The failing ones are also active."""
+    if state == "removed":
+        return rows.filter(removed_at__isnull=False)
+    if state == "paused":
+        return rows.filter(removed_at=None, enabled=False)
+    ended_filter = _HAS_ENDED if state == "ended" else ~_HAS_ENDED
+    rows = rows.filter(ended_filter, removed_at=None, enabled=True)
+    return rows.filter(_is_failing(rows)) if state == "failing" else rows
+
+
+def _is_failing(rows: models.QuerySet[CronSchedule]) -> Q:
+    """Return the condition that a schedule can't fire, is late, or that its last job failed."""
+    condition = ~Q(problem="") | Q(next_run_at__lt=Now() - _LATE_AFTER)
+    if since := rows.aggregate(since=Min("last_run_at"))["since"]:
+        retrying = ActiveJob.objects.filter(status=JobStatus.FAILED)
+        dead = CompletedJob.objects.filter(
+            status=JobStatus.DEAD, completed_at__gte=since - CLOCK_SKEW
+        )
+        condition |= Q(last_job_id__in=retrying.values("pk"))
+        condition |= Q(last_job_id__in=dead.values("pk"))
+    return condition
 
 
 def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleSummary]:
@@ -147,7 +188,7 @@ def _urgency() -> Case:
         When(removed_at__isnull=False, then=Value(4)),
         When(enabled=False, then=Value(3)),
         When(~Q(problem=""), then=Value(0)),
-        When(next_run_at__lt=Now() - LATE_AFTER, then=Value(1)),
+        When(next_run_at__lt=Now() - _LATE_AFTER, then=Value(1)),
         default=Value(2),
     )
 
@@ -165,7 +206,7 @@ def _summarize_schedule(
 ) -> ScheduleSummary:
     is_firing = is_active(schedule)
     due_at: datetime | None = schedule.next_run_at if is_firing else None
-    is_late = due_at is not None and due_at < timezone.now() - LATE_AFTER
+    is_late = due_at is not None and due_at < timezone.now() - _LATE_AFTER
     if due_at is not None and not is_late and due_at <= timezone.now():
         # After an edit, the row has the time of the edit until maintenance has checked it.
         due_at = next(iter(_list_times(schedule, 1, due_at - timedelta.resolution)), None)

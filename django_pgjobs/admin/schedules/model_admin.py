@@ -30,10 +30,8 @@ from ...states import FINAL, JobStatus
 from ...utils.parsing.durations import find_capital_m
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
-from ..common.base import ConfigAdmin, may_see_payloads
-from ..common.columns import NOTHING
+from ..common.base import ConfigAdmin, ListPage, may_see_payloads
 from ..common.links import NO_PAGE
-from ..common.lists import ListPage
 from ..lazy import views
 from .forms import ONE_AT_A_TIME, ScheduleForm
 
@@ -43,6 +41,9 @@ if TYPE_CHECKING:
 #: How many upcoming and recent scheduled times a schedule's page shows.
 _UPCOMING: Final = 10
 _RECENT: Final = 20
+
+#: Shown for a missing value.
+_NOTHING: Final = "-"
 
 #: What a read-only page shows in place of the fields whose columns would mislead.
 _READ_ONLY_SUBSTITUTES: Final = {
@@ -180,7 +181,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("declared by"))
     def declared_by(self, schedule: CronSchedule) -> str:
         """Return the codebase that declares the schedule."""
-        return schedule.owner or NOTHING
+        return schedule.owner or _NOTHING
 
     @admin.display(description=gettext_lazy("created at"))
     def created(self, schedule: CronSchedule) -> str:
@@ -195,25 +196,25 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("next run"))
     def next_run(self, schedule: CronSchedule) -> str:
         """Return when the schedule is due next."""
-        return _local_with_zone(schedule.next_run_at) if is_active(schedule) else NOTHING
+        return _local_with_zone(schedule.next_run_at) if is_active(schedule) else _NOTHING
 
     @admin.display(description=gettext_lazy("upcoming runs"))
     def upcoming(self, schedule: CronSchedule) -> str:
         """Return the next scheduled times, with notes about DST changes."""
         if not is_active(schedule):
-            return NOTHING
+            return _NOTHING
         try:
             slots = list_upcoming(schedule, _UPCOMING)
         except InvalidSchedule as error:
             return str(error)
         lines = ((date_format(slot.at, "D Y-m-d H:i:s T"), slot.note) for slot in slots)
-        return _lines(lines) or NOTHING
+        return _lines(lines) or _NOTHING
 
     @admin.display(description=gettext_lazy("recent runs"))
     def recent(self, schedule: CronSchedule) -> str:
         """Return the latest scheduled times, each with its job."""
         runs = views.monitoring_lists.list_runs(get_connection(), [schedule.pk], limit=_RECENT)
-        return _lines((_local_with_zone(run.slot_at), self._link(run)) for run in runs) or NOTHING
+        return _lines((_local_with_zone(run.slot_at), self._link(run)) for run in runs) or _NOTHING
 
     def _link(self, run: RunRow) -> str:
         if run.status is None or run.is_deleted:
@@ -321,7 +322,7 @@ def _warn_of_no_runs(schedule: CronSchedule) -> list[str]:
 
 
 def _with_zone(instant: datetime | None) -> str:
-    return NOTHING if instant is None else date_format(instant, "Y-m-d H:i:s T")
+    return _NOTHING if instant is None else date_format(instant, "Y-m-d H:i:s T")
 
 
 def _local_with_zone(instant: datetime | None) -> str:

@@ -13,7 +13,7 @@ from django.db import connection
 from django.db.models import Count, F
 
 from django_pgjobs.admin.common import keysets
-from django_pgjobs.admin.common.lists import ListPage
+from django_pgjobs.admin.common.base import ListPage
 from django_pgjobs.admin.jobs import counts, list_page
 from django_pgjobs.admin.jobs.lists import LISTS_BY_STATE, STATE_DESCRIPTIONS
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
