@@ -18,7 +18,7 @@ from . import (
     worker_pages,
 )
 from .audit import pages as audit_pages
-from .common import changelists, markup, missing_rows, tags, tenancy, timeouts
+from .common import changelists, markup, tags, tenancy, timeouts
 from .confirmations import bulk
 from .gates import (
     batch_pages,
@@ -59,7 +59,6 @@ __all__ = [
     "limit_pages",
     "limits",
     "markup",
-    "missing_rows",
     "monitoring_lists",
     "name_actions",
     "name_pages",

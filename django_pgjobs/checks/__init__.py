@@ -22,7 +22,7 @@ from ..adapters.django_tests import is_test_run
 from ..arguments.objects import classes_in
 from ..arguments.signatures import parameter_annotation
 from ..celery.moving import checks as celery_checks
-from ..conf import find_function, get_settings, get_shards
+from ..conf import find_function, get_settings, get_shards, has_valid_settings
 from ..conf.strays import find_stray_settings
 from ..cron.mistakes import find_mistakes
 from ..definitions.discovery import has_cron_in_tasks_modules
@@ -225,11 +225,7 @@ def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
 @register(deploy=True)
 def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
     """Warn of jobs whose unique key contains all their arguments, unprotected by ``ENCRYPT``."""
-    try:
-        jobs = list(registry) if get_settings().encrypt else []
-    except ImproperlyConfigured:
-        # check_settings reports this.
-        return []
+    jobs = list(registry) if has_valid_settings() and get_settings().encrypt else []
     return [
         Warning(
             f"PGJOBS['ENCRYPT'] doesn't cover {', '.join(job.unique_by)}: without unique_by, "
@@ -244,11 +240,7 @@ def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
 
 
 def _lacks_keys() -> bool:
-    try:
-        return not get_settings().encryption_keys
-    except ImproperlyConfigured:
-        # check_settings reports this.
-        return False
+    return has_valid_settings() and not get_settings().encryption_keys
 
 
 def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
@@ -306,11 +298,9 @@ def _ask_shards(
     databases: Sequence[str] | None, find: Callable[[str], Iterable[tuple[str, str]]]
 ) -> list[tuple[str, str]]:
     """Return what ``find`` yields for those of the databases that hold jobs."""
-    try:
-        aliases = [alias for alias in databases or () if alias in get_shards()]
-    except ImproperlyConfigured:
-        # check_settings reports this.
+    if not has_valid_settings():
         return []
+    aliases = [alias for alias in databases or () if alias in get_shards()]
     # The connections that this check is about to open.
     unopened: list[Any] = [
         connections[alias] for alias in aliases if not connections[alias].connection
@@ -355,10 +345,7 @@ def check_statement_timeout(
     """Warn if the connections that producers and handlers use have no statement timeout."""
     from ..store.monitoring.server import read_statement_timeout  # noqa: PLC0415
 
-    try:
-        shards = get_shards()
-    except ImproperlyConfigured:
-        # check_settings reports this.
+    if not has_valid_settings():
         return []
     return [
         Warning(
@@ -369,7 +356,7 @@ def check_statement_timeout(
             id="pgjobs.W020",
         )
         for alias in databases or ()
-        if alias in shards
+        if alias in get_shards()
         and connections[alias].vendor == "postgresql"
         and not read_statement_timeout(connections[alias])
     ]

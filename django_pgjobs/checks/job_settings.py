@@ -8,10 +8,9 @@ from datetime import timedelta
 from typing import Any, NamedTuple
 
 from django.core.checks import CheckMessage, Warning, register
-from django.core.exceptions import ImproperlyConfigured
 
 from ..celery.loading import is_transport_in_settings
-from ..conf import get_settings
+from ..conf import get_settings, has_valid_settings
 from ..conf.values import PgJobsSettings
 from ..definitions.definition import JobDefinition
 from ..definitions.discovery import has_tasks_modules, has_unique_for_in_tasks_modules
@@ -31,11 +30,9 @@ class _Entry(NamedTuple):
 @register()
 def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
     """Warn of a retention that deletes a completed job while it should still hold its key."""
-    try:
-        settings = get_settings()
-    except ImproperlyConfigured:
-        # check_settings reports this.
+    if not has_valid_settings():
         return []
+    settings = get_settings()
     # Iterating over the registry imports the tasks modules, and peeking doesn't. Every command
     # runs this check, so import them only if they use ``unique_for``.
     jobs = registry if has_unique_for_in_tasks_modules() else registry.peek_definitions()
@@ -88,11 +85,9 @@ def check_names_of_tasks(**kwargs: Any) -> list[CheckMessage]:
 
 def _list_problems(*, with_task_imports: bool) -> list[CheckMessage]:
     """Check one of two sets of names: those that require importing tasks, or all the others."""
-    try:
-        settings = get_settings()
-    except ImproperlyConfigured:
-        # check_settings reports this.
+    if not has_valid_settings():
         return []
+    settings = get_settings()
     entries = (
         entry
         for entry in _list_entries(settings)

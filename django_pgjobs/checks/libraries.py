@@ -9,10 +9,9 @@ from typing import Any
 from django.apps import apps
 from django.conf import settings
 from django.core.checks import CheckMessage, Warning, register
-from django.core.exceptions import ImproperlyConfigured
 
 from ..adapters.versions import explain_outdated
-from ..conf import get_settings
+from ..conf import get_settings, has_valid_settings
 
 
 @register()
@@ -64,11 +63,7 @@ def check_tasks_version(**kwargs: Any) -> list[CheckMessage]:
 @register(deploy=True)
 def check_sentry_version(**kwargs: Any) -> list[CheckMessage]:
     """Warn if the project uses a Sentry SDK with which our integration is off."""
-    try:
-        is_used = "sentry_sdk" in sys.modules and get_settings().sentry
-    except ImproperlyConfigured:
-        # check_settings reports this.
-        return []
+    is_used = "sentry_sdk" in sys.modules and has_valid_settings() and get_settings().sentry
     if not (is_used and (problem := explain_outdated("sentry-sdk"))):
         return []
     hint = (

@@ -17,17 +17,13 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils.module_loading import import_string
 
-from ..conf import first_shard, get_settings, get_shards
+from ..conf import first_shard, get_settings, get_shards, has_valid_settings
 
 
 @register()
 def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
     """Warn if each request has a transaction, but not on a shard that gets mail."""
-    try:
-        shards = get_shards() if get_settings().shards else {}
-    except ImproperlyConfigured:
-        # check_settings reports this.
-        return []
+    shards = get_shards() if has_valid_settings() and get_settings().shards else {}
     atomic_aliases = [
         alias
         for alias in (*shards, DEFAULT_DB_ALIAS)
@@ -56,11 +52,7 @@ def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> 
     # Imported late, because this check only queries a database with --database.
     from ..store.monitoring.server import list_hidden_tables  # noqa: PLC0415
 
-    try:
-        shards = get_shards()
-    except ImproperlyConfigured:
-        return []
-    if get_settings().current_tenant is not None:
+    if not has_valid_settings() or get_settings().current_tenant is not None:
         return []
     return [
         Warning(
@@ -70,7 +62,7 @@ def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> 
             id="pgjobs.W051",
         )
         for alias in databases or ()
-        if alias in shards
+        if alias in get_shards()
         and connections[alias].vendor == "postgresql"
         and list_hidden_tables(connections[alias], ["jobs_active"])
         and _uses_our_mail_backend()

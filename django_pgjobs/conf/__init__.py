@@ -39,6 +39,7 @@ __all__ = [
     "get_settings",
     "get_shards",
     "has_concurrency_key",
+    "has_valid_settings",
     "is_set",
 ]
 
@@ -81,6 +82,15 @@ def get_settings() -> PgJobsSettings:
 def get_connection() -> BaseDatabaseWrapper:
     """Return Django's connection to the job tables; inside ``on_shard``, to that shard."""
     return connections[get_settings().database]
+
+
+def has_valid_settings() -> bool:
+    """Return whether PGJOBS can be read. If not, one system check says why, and others skip."""
+    try:
+        get_shards()
+    except ImproperlyConfigured:
+        return False
+    return True
 
 
 def has_concurrency_key() -> bool:

@@ -232,11 +232,10 @@ def _check_combinations(values: PgJobsSettings) -> None:
 
 def check_alerts(values: PgJobsSettings) -> None:
     """Raise ``ImproperlyConfigured`` for an address, a URL or an interval that can't work."""
-    emails: object = values.alert_emails
-    if not (isinstance(emails, tuple) and all(map(_is_address, emails))):
+    if not all(map(_is_address, values.alert_emails)):
         raise ImproperlyConfigured(
             "PGJOBS['ALERT_EMAILS'] must be a list of email addresses, such as "
-            f"['ops@example.com'], not {emails!r}."
+            f"['ops@example.com'], not {values.alert_emails!r}."
         )
     # Only warnings, because a site that has started with such a value must keep starting.
     if any("mailto:" in address.lower() for address in values.alert_emails):
@@ -263,12 +262,8 @@ def check_alerts(values: PgJobsSettings) -> None:
         )
 
 
-def _is_address(value: object) -> bool:
-    return (
-        isinstance(value, str)
-        and value.isprintable()
-        and bool(_ADDRESS.fullmatch(parseaddr(value)[1]))
-    )
+def _is_address(text: str) -> bool:
+    return text.isprintable() and bool(_ADDRESS.fullmatch(parseaddr(text)[1]))
 
 
 def _is_url(url: str) -> bool:

@@ -1,24 +1,38 @@
-"""Read a list of texts to erase, as people type it and as spreadsheets save it.
+"""Read a list of texts to erase, as people type it and as spreadsheets save it, and review it.
 
-Messages name lines by their numbers, which keeps personal data out of logs.
+Messages name lines by their numbers, which keeps personal data out of logs. Each line's text is
+wrapped in a ``Person``, which describes whose data to search for. An address is always an email
+address.
 
 A *heading* is the name of a column, such as "Email". A *placeholder* stands for an empty cell,
 such as "n/a". Neither is erased, unless the operator confirms the line with ``--confirm-line``.
+
+Erasing a heading such as "Kunde" would erase every job that contains the word, and no word list
+has every heading in every language. So ``ListReview`` judges a line by the jobs that it matches.
+It is suspicious if it is unlike the other lines, such as a word in a list of email addresses, and
+it matches jobs that neither the ordinary lines nor the command's other options select.
 """
 
 from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
+from functools import cached_property
 from typing import Final, NamedTuple
+from unicodedata import normalize
 
 from django.core.management.base import CommandError
 
+from ..conf import first_shard
 from ..exceptions import OperationError
-from ..operations.actions.erasure import Person
+from ..operations.actions.erasure import Person, find_matches, find_selected
+from ..operations.privacy.addressees import find_addressees
 from ..operations.privacy.blanks import is_blank
+from ..operations.privacy.task_search import CELERY_RESULT
+from ..operations.privacy.texts import EMAIL_ADDRESS, Subject
+from ..shards import on_shard
 
 #: What exports and people write in an empty cell.
 _PLACEHOLDER: Final = re.compile(
@@ -34,6 +48,16 @@ _HEADING: Final = re.compile(
 
 #: An id or a phone number that an export has taken for a number, such as 1042.0 or 4.91701E+11.
 _REFORMATTED_ID: Final = re.compile(r"\d+[.,]00?|\d[.,]\d+E\+\d+", re.I)
+
+#: A word with a digit, a phone number or an IBAN.
+_ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
+_DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:[HQ]?\d\d?[./-]){0,2}(?:19|20)\d\d")
+
+#: A phone number, an IBAN or a UUID has at least this many digits, and a heading has fewer.
+_DIGITS_OF_LONG_ID: Final = 7
+
+#: A shard's alias, and a job, a schedule or a Celery result on it, such as ``("job", 7)``.
+Match = tuple[str, Subject]
 
 
 class ErasureList(NamedTuple):
@@ -82,13 +106,13 @@ def parse_erasure_list(
     # A line above the first heading may be a title, such as the name of the export.
     for number in range(min(headings, default=0)):
         if number in entries and number in unconfirmed and "@" not in texts[number]:
-            raise refuse_lines({number: "is above the heading"})
+            raise _refuse_lines({number: "is above the heading"})
     if not (entries or may_be_empty):
         raise CommandError("Standard input has no text to erase.")
     return ErasureList(entries, skipped, confirmed)
 
 
-def refuse_lines(problems: dict[int, str]) -> CommandError:
+def _refuse_lines(problems: dict[int, str]) -> CommandError:
     """Return the error for lines that may not be a person's data, given each line's problem."""
     numbers = sorted(problems)
     sentences = " ".join(f"Line {number} {problems[number]}." for number in numbers)
@@ -98,7 +122,7 @@ def refuse_lines(problems: dict[int, str]) -> CommandError:
     )
 
 
-def refuse_columns(number: int) -> CommandError:
+def _refuse_columns(number: int) -> CommandError:
     """Return the error for a line with more than one value."""
     return CommandError(
         f"Line {number} has several values. Nothing was changed. Save only the column to erase."
@@ -112,7 +136,7 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
         if len(cells) == 1:
             yield number, cells[0]
         elif any(map(_HEADING.fullmatch, cells)):
-            raise refuse_columns(number)
+            raise _refuse_columns(number)
         elif cells:
             # Keep the line whole: it may be one value with a comma, such as "Lee, Ann".
             yield number, line.strip()
@@ -135,3 +159,143 @@ def _split_cells(line: str) -> list[str]:
             if len(cells) == 1:
                 cells = next(csv.reader([line.strip()], delimiter=delimiter, strict=True))
     return [cell.strip() for cell in cells if cell.strip()]
+
+
+class ListReview:
+    """What each line of a list matches. Each check raises CommandError if it fails.
+
+    Args:
+        other_persons: the persons that the command's other options name.
+        aliases: the shards to search.
+    """
+
+    def __init__(
+        self, erasure_list: ErasureList, other_persons: list[Person], aliases: list[str]
+    ) -> None:
+        self._list = erasure_list
+        self._other_persons = other_persons
+        self._aliases = aliases
+        self.matches = self._find_matches_by_line(erasure_list.entries)
+        self.unmatched = [number for number in erasure_list.entries if not self.matches[number]]
+
+    def check_columns(self) -> None:
+        """Refuse a line that matches nothing only because it has more than an address."""
+        # Such a line probably has several columns, as in "Ann Lee ann@example.com".
+        addresses = {}
+        for number in self.unmatched:
+            text = self._list.entries[number].text or ""
+            if (address := EMAIL_ADDRESS.search(text)) and address[0] != text:
+                addresses[number] = Person(text=address[0])
+        for number, matches in self._find_matches_by_line(addresses).items():
+            if matches:
+                raise _refuse_columns(number)
+
+    def check_entries(self) -> None:
+        """Refuse the lines that are unlike the others, and may select other people's jobs."""
+        problems = {}
+        for number, extra in self._find_added_matches(_find_non_ids(self._list)).items():
+            problems[number] = f"is unlike the other lines, and adds {len(extra):,} matches"
+        for number, extra in self._find_added_matches(_find_non_addresses(self._list)).items():
+            if self._has_several_addressees(extra):
+                problems[number] = (
+                    f"is not an address, and adds {len(extra):,} matches with several addresses "
+                    "that are not on the list"
+                )
+        if problems:
+            raise _refuse_lines(problems)
+
+    def _find_added_matches(self, numbers: list[int]) -> dict[int, set[Match]]:
+        """Return what each of these lines adds to the rest of the erasure, if anything."""
+        # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
+        # heading, may match the same jobs, and would then hide each other.
+        ordinary_lines = self._list.entries.keys() - numbers
+        ordinary_matches = {match for number in ordinary_lines for match in self.matches[number]}
+        added = {}
+        for number in numbers:
+            extra = self.matches[number] - ordinary_matches
+            # Check this first, because ``_selected_by_options`` takes another search.
+            if not extra:
+                continue
+            if only_from_line := extra - self._selected_by_options:
+                added[number] = only_from_line
+        return added
+
+    @cached_property
+    def _selected_by_options(self) -> set[Match]:
+        """The jobs and schedules that the command's other options, such as --tag, select."""
+        selected: set[Match] = set()
+        if self._other_persons:
+            for alias in self._aliases:
+                with on_shard(alias):
+                    selected.update(
+                        (alias, subject) for subject in find_selected(self._other_persons)
+                    )
+        return selected
+
+    def _has_several_addressees(self, matches: set[Match]) -> bool:
+        """Return whether the matches are addressed to more than one email address."""
+        addresses = set()
+        for alias in self._aliases:
+            subjects = [subject for shard, subject in matches if shard == alias]
+            with on_shard(alias):
+                for address in find_addressees(subjects):
+                    addresses.add(address)
+                    if len(addresses) > 1:
+                        return True
+        return False
+
+    def _find_matches_by_line(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
+        """Search all shards, and return what each line matches, by line number."""
+        matches: dict[int, set[Match]] = {number: set() for number in persons}
+        if not persons:
+            return matches
+        for alias in self._aliases:
+            with on_shard(alias):
+                subjects_by_person = find_matches(list(persons.values()))
+            for number, subjects in zip(persons, subjects_by_person, strict=True):
+                for kind, key in subjects:
+                    # File a Celery result under the first shard, so that it counts once. The
+                    # search of every shard finds the same results.
+                    shard = first_shard() if kind == CELERY_RESULT else alias
+                    matches[number].add((shard, (kind, key)))
+        return matches
+
+
+def find_lines_to_check(erasure_list: ErasureList) -> list[int]:
+    """Return the lines that may be erased only after ``check_entries``."""
+    return sorted({*_find_non_addresses(erasure_list), *_find_non_ids(erasure_list)})
+
+
+def _find_non_addresses(erasure_list: ErasureList) -> list[int]:
+    return _find_unlike(erasure_list, _is_address)
+
+
+def _find_non_ids(erasure_list: ErasureList) -> list[int]:
+    """Return the lines that are neither an address nor an id.
+
+    In a list with email addresses, only a long id, such as a phone number, counts as one.
+    """
+    if any(_is_address(person.text or "") for person in erasure_list.entries.values()):
+        return _find_unlike(erasure_list, lambda text: _is_address(text) or _is_long_id(text))
+    return _find_unlike(erasure_list, _is_id)
+
+
+def _find_unlike(erasure_list: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
+    """Return the unconfirmed lines that aren't usual. If no line is usual, none stands out."""
+    entries = erasure_list.entries
+    unlike = [number for number, person in entries.items() if not is_usual(person.text or "")]
+    if len(unlike) == len(entries):
+        return []
+    return [number for number in unlike if number not in erasure_list.confirmed]
+
+
+def _is_address(text: str) -> bool:
+    return bool(EMAIL_ADDRESS.search(normalize("NFC", text)))
+
+
+def _is_id(text: str) -> bool:
+    return bool(_ID.fullmatch(text) and not _DATE.fullmatch(text))
+
+
+def _is_long_id(text: str) -> bool:
+    return _is_id(text) and sum(map(str.isdigit, text)) >= _DIGITS_OF_LONG_ID

@@ -24,9 +24,6 @@ from ..monitoring.database.schema import (
 from ..store.outages import outages_as_operational
 from ..worker.role_checks import explain_required_grants
 
-# Unused here. tests/worker/test_connections_needed.py imports it from this module.
-from ..worker.startup_checks import explain_shortage as explain_shortage  # noqa: PLC0414
-
 logger = logging.getLogger("django_pgjobs")
 
 #: The initial and maximum backoff between tries to reach the server, in seconds.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar
 
@@ -14,6 +15,7 @@ from ..operations.actions.reasons import check_reason
 from ..operations.actions.tenant_caps import is_on_shard
 from ..operations.tenant_names import format_tenant
 from .arguments import Tenants, add_job_option, add_reason_option, tenant
+from .interaction import shell_user
 from .job_selection import check_tenant_keyword
 from .names import explain_queue, find_unknown_queues, resolve_jobs
 from .options import Many
@@ -26,10 +28,18 @@ class QueueCommand(ShardCommand):
     Attributes:
         participle: the word for a changed queue in the output, such as "paused".
         unchanged: the text for a queue that needed no change, such as "already paused".
+        apply_to_queue: the operation on one queue, which returns False if it needed no change.
+        apply_to_job: likewise, on the jobs with one name.
+        apply_to_tenant: likewise, on one tenant.
+        keywords: the options that are passed on to those operations.
     """
 
     participle: ClassVar[str]
     unchanged: ClassVar[str]
+    apply_to_queue: Callable[..., bool]
+    apply_to_job: Callable[..., bool]
+    apply_to_tenant: Callable[..., bool]
+    keywords: ClassVar[tuple[str, ...]] = ("reason",)
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("queue", action=Many, nargs="*", help="Queue names.")
@@ -58,11 +68,13 @@ class QueueCommand(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
-        outcomes = [(name, self.apply(name, options)) for name in options["queue"]]
-        outcomes += [(name, self.apply_to_job(name, options)) for name in options["job"]]
+        user = shell_user()
+        given = {name: options[name] for name in self.keywords}
+        outcomes = [(name, self.apply_to_queue(user, name, **given)) for name in options["queue"]]
+        outcomes += [(name, self.apply_to_job(user, name, **given)) for name in options["job"]]
         labels = read_tenant_labels(options["tenant"], shows_payloads=True)
         outcomes += [
-            (f"tenant {format_tenant(pk, labels)}", self.apply_to_tenant(pk, options))
+            (f"tenant {format_tenant(pk, labels)}", self.apply_to_tenant(user, pk, **given))
             for pk in filter(is_on_shard, options["tenant"])
         ]
         data = {
@@ -78,15 +90,3 @@ class QueueCommand(ShardCommand):
     def note_unknown(self, options: dict[str, Any], message: str) -> None:
         """Warn of a name that nothing uses."""
         self.warn(message)
-
-    def apply(self, queue: str, options: dict[str, Any]) -> bool:
-        """Change one queue. Return False if it needed no change."""
-        raise NotImplementedError
-
-    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
-        """Change the jobs with one name. Return False if they needed no change."""
-        raise NotImplementedError
-
-    def apply_to_tenant(self, tenant_id: int, options: dict[str, Any]) -> bool:
-        """Change one tenant. Return False if it needed no change."""
-        raise NotImplementedError

@@ -5,10 +5,9 @@ from __future__ import annotations
 from .assertions import assert_enqueued, assert_not_enqueued, enqueued
 from .clock import advance
 from .eager import eager_jobs
-from .rows import make_job
+from .rows import enqueue_old_version, make_job
 from .runs import JobRun, run_jobs
 from .statements import intercept_statements
-from .versions import enqueue_old_version
 
 __all__ = [
     "JobRun",

@@ -192,7 +192,7 @@ MUTANTS = {
         "operations/actions/test_moves.py::test_encrypted_arguments_stay_encrypted",
     ),
     "error messages in a search without the permission": Mutant(
-        "admin/jobs/search_terms.py",
+        "admin/jobs/search.py",
         'whole if shows_payloads else F("error_class")',
         "whole",
         "admin/jobs/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",

@@ -11,10 +11,10 @@ from django.db import connections
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.management.preflight import explain_shortage
 from django_pgjobs.monitoring.database import live_checks
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
+from django_pgjobs.worker.startup_checks import explain_shortage
 from django_pgjobs.worker.worker import Worker
 from tests.worker.registries import declaring, options
 

@@ -23,7 +23,7 @@ from django.contrib.admin.utils import unquote
 from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.db import connections, models, transaction
-from django.http import HttpRequest, HttpResponse, HttpResponseBadRequest
+from django.http import HttpRequest, HttpResponse, HttpResponseBadRequest, HttpResponseRedirect
 from django.template.response import TemplateResponse
 from django.urls import URLPattern, path
 from django.utils.text import capfirst
@@ -277,6 +277,13 @@ class ExtraPagesAdmin(GuardedAdmin):
         }
         return TemplateResponse(request, template, common | context)
 
+    def redirect_from_missing(self, request: HttpRequest, key: str) -> HttpResponse:
+        """Lead to the list, and say that a row is gone. So is one that the user may not see."""
+        name = f"{capfirst(self.opts.verbose_name)} {views.markup.shorten(key)}"
+        text = _("%(name)s no longer exists.") % {"name": name}
+        self.message_user(request, text, messages.WARNING)
+        return HttpResponseRedirect(admin_url(request, self.opts.model_name))
+
     @property
     def _url_prefix(self) -> str:
         return f"{self.opts.app_label}_{self.opts.model_name}"
@@ -362,7 +369,7 @@ class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
             raise PermissionDenied
         row = self.get_object(request, unquote(object_id))
         if row is None:
-            return views.missing_rows.redirect_from_missing(self, request, unquote(object_id))
+            return self.redirect_from_missing(request, unquote(object_id))
         if not self.has_view_permission(request, row):
             raise PermissionDenied
         context = self.read_row(request, row) | (extra_context or {})

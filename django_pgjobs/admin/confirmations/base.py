@@ -30,7 +30,6 @@ from ...shards import on_shard
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField
 from ..common.links import admin_url
-from ..common.missing_rows import redirect_from_missing
 from ..common.tenancy import label_tenants
 
 if TYPE_CHECKING:
@@ -132,7 +131,7 @@ class RowConfirmation(Confirmation[T]):
         key = request.GET.get("id", "")
         row = page.get_object(request, key)
         if row is None:
-            return redirect_from_missing(page, request, key)
+            return page.redirect_from_missing(request, key)
         return self.confirm(page, request, row)
 
     def describe(self, page: ExtraPagesAdmin, request: HttpRequest, row: T) -> dict[str, Any]:

@@ -46,7 +46,6 @@ from ...utils.translation import gettext as _
 from ..common.base import BIGINT, ExtraPagesAdmin, ListPage, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import parse_url_id
-from ..common.missing_rows import redirect_from_missing
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..jobs.tables import hides_some_jobs, visible_rows
@@ -222,7 +221,7 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
         raise PermissionDenied
     batch = page.get_object(request, object_id)
     if batch is None:
-        return redirect_from_missing(page, request, object_id)
+        return page.redirect_from_missing(request, object_id)
     summary, steps = with_timeout(lambda: _read_batch(batch)) or (None, None)
     return page.render(
         request,

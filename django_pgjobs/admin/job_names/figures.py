@@ -1,7 +1,8 @@
-"""What the jobs of each name did in the last day or week, and how many are unfinished.
+"""What the jobs of each name did in the last day or week, by period and by release.
 
 Workers count attempts per job name and half hour, so the size of the history doesn't matter. Those
-counts cover all jobs. For a user who may see only some, the newest of their jobs are counted.
+counts cover all jobs. For a user who may see only some, the newest of their jobs are counted. Each
+attempt counts for the release of its worker, so a rolling deploy doesn't blur the figures.
 
 *Figures* are the counts and the total run time that the pages show. A *span* is the time that a
 page covers, and a *period* is one bar of its chart.
@@ -10,15 +11,17 @@ page covers, and a *period* is one bar of its chart.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from math import ceil
+from math import ceil, sqrt
 from typing import Any, Final, NamedTuple, Self
 
-from django.db.models import Case, Count, Q, QuerySet, Sum, TextField, Value, When
+from django.db.models import Case, Count, Max, Min, Q, QuerySet, Sum, TextField, Value, When
 from django.db.models.functions import Cast
 
 from ...conf import get_connection
+from ...conf.releases import release_or_checksum
 from ...models.job_names import JobPeriod
 from ...monitoring.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
@@ -33,6 +36,16 @@ _TIMED_AT_MOST: Final = 1_000
 
 #: The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
 _UNFINISHED_AT_MOST: Final = 50_000
+
+#: A change is ranked only if each release has this many samples.
+ENOUGH: Final = 10
+
+#: A mean run time varies by this much without any cause in the code.
+_NOISE_RATIO: Final = 1.2
+_NOISE_TIME: Final = timedelta(milliseconds=10)
+
+#: A failure rate varies by this many standard errors without any cause in the code.
+_NOISE_ERRORS: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +149,7 @@ def read_activity(name: str | None, visible: QuerySet[Any] | None, span: Span) -
         return _count_history(visible, name, span, since)
     periods = JobPeriod.objects.filter(period__gte=since)
     if name is None:
-        totals = sum_figures(periods.values_list("job_name"))
+        totals = _sum_figures(periods.values_list("job_name"))
         return Activity(since, {job_name: figures for (job_name,), figures in totals})
     return Activity(since, _sum_by_period(periods.filter(job_name=name), span, since))
 
@@ -149,7 +162,7 @@ def read_week(since: datetime) -> list[Figures]:
 
 def _sum_by_period(periods: QuerySet[Any], span: Span, since: datetime) -> dict[int, Figures]:
     figures: defaultdict[int, Figures] = defaultdict(Figures)
-    for (period,), period_figures in sum_figures(periods.values_list("period")):
+    for (period,), period_figures in _sum_figures(periods.values_list("period")):
         figures[span.index_of(period, since)] += period_figures
     return dict(figures)
 
@@ -193,7 +206,7 @@ def count_unfinished(name: str | None, jobs: QuerySet[Any]) -> UnfinishedCounts:
     return UnfinishedCounts(dict(counts), has_more=bool(last_uncounted_id))
 
 
-def sum_figures(groups: QuerySet[Any]) -> list[tuple[Any, Figures]]:
+def _sum_figures(groups: QuerySet[Any]) -> list[tuple[Any, Figures]]:
     """Sum the figures of ``JobPeriod`` rows, grouped by the columns of their ``values_list()``.
 
     For ``values_list("job_name")``, return pairs such as ``(("shop.mail",), Figures(…))``.
@@ -225,3 +238,124 @@ def _count_history(jobs: QuerySet[Any], name: str | None, span: Span, since: dat
         elif status == JobStatus.DEAD:
             figures[key] += Figures(failed=attempts, dead=1)
     return Activity(since, dict(figures), is_cut=len(rows) >= COUNT_AT_MOST)
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A release, when it first ran a job name, and what the attempts on it did."""
+
+    name: str
+    first_seen: datetime
+    figures: Figures
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """How a job name does on its latest release, compared with the previous one."""
+
+    before: Release
+    after: Release
+
+    @property
+    def has_few_runs(self) -> bool:
+        """Whether too few jobs have completed to trust a change of the run time."""
+        return min(self.before.figures.completed, self.after.figures.completed) < ENOUGH
+
+    @property
+    def has_few_attempts(self) -> bool:
+        """Whether there are too few attempts to trust a change of the failure rate."""
+        return min(self.before.figures.attempts, self.after.figures.attempts) < ENOUGH
+
+    @property
+    def slowdown(self) -> float:
+        """The growth of the mean run time in percent; 0 if it is unknown or within the noise."""
+        before = self.before.figures.run_time
+        after = self.after.figures.run_time
+        if not before or not after or abs(after - before) < _NOISE_TIME:
+            return 0
+        ratio = after / before
+        return 100 * (ratio - 1) if max(ratio, 1 / ratio) >= _NOISE_RATIO else 0
+
+    @property
+    def failure_rise(self) -> float:
+        """The growth of the failure rate in percentage points; 0 if chance would explain it."""
+        before = self.before.figures
+        after = self.after.figures
+        if not before.attempts or not after.attempts:
+            return 0
+        # A two-proportion z-test.
+        rise = after.failed / after.attempts - before.failed / before.attempts
+        pooled = (before.failed + after.failed) / (before.attempts + after.attempts)
+        error = sqrt(pooled * (1 - pooled) * (1 / before.attempts + 1 / after.attempts))
+        return 100 * rise if abs(rise) > _NOISE_ERRORS * error else 0
+
+    @property
+    def is_slower(self) -> bool:
+        """Whether the run time has grown, with enough samples to say so."""
+        return self.slowdown > 0 and not self.has_few_runs
+
+    @property
+    def fails_more(self) -> bool:
+        """Whether the failure rate has grown, with enough samples to say so."""
+        return self.failure_rise > 0 and not self.has_few_attempts
+
+
+def read_releases(names: Sequence[str] | None) -> dict[str, list[Release]]:
+    """Return the last week's releases of some job names or of all, the latest first.
+
+    The latest is the one that ran last, which after a rollback is not the newest. Of those that
+    ran in the same period, it is the release of this process, or else the newest.
+    """
+    current = release_or_checksum()
+    groups = _periods(names).values_list("job_name", "release")
+    sums = _sum_figures(groups.annotate(first=Min("first_seen"), last=Max("period")))
+    # Each is a sort key for the order above, a job name, and one of its releases.
+    ranked = [
+        ((last, release == current, first), job_name, Release(release, first, figures))
+        for (job_name, release, first, last), figures in sums
+    ]
+    releases: defaultdict[str, list[Release]] = defaultdict(list)
+    for _rank, job_name, release in sorted(ranked, key=lambda entry: entry[0], reverse=True):
+        releases[job_name].append(release)
+    return dict(releases)
+
+
+def read_changes(names: Sequence[str] | None) -> dict[str, Change]:
+    """Return the change of each job name that two or more releases have run. None means all."""
+    return {
+        name: _latest_change(releases)
+        for name, releases in read_releases(names).items()
+        if len(releases) > 1
+    }
+
+
+def read_deploys(name: str) -> list[datetime]:
+    """Return when a job name began to run on another release, including rollbacks."""
+    periods: defaultdict[datetime, dict[str, datetime]] = defaultdict(dict)
+    rows = _periods([name]).order_by("first_seen").values_list("period", "release", "first_seen")
+    for period, release, first_seen in rows:
+        periods[period][release] = first_seen
+    # Go through the periods in order. A release starts when it ran in one but not in the last.
+    starts: list[tuple[str, datetime]] = []
+    previous: dict[str, datetime] = {}
+    for running in periods.values():
+        starts += [(release, time) for release, time in running.items() if release not in previous]
+        # If the release that started last no longer runs, it was rolled back to one that does. The
+        # line above misses a rollback so quick that the old release ran in every period.
+        if starts[-1][0] not in running:
+            starts.append(next(iter(running.items())))
+        previous = running
+    # The first release was already there when these figures began.
+    return [time for _release, time in starts[1:]]
+
+
+def _latest_change(releases: Sequence[Release]) -> Change:
+    latest, *earlier = releases
+    # A release that was replaced at once would never have enough samples.
+    sampled = (release for release in earlier if release.figures.attempts >= ENOUGH)
+    return Change(next(sampled, earlier[0]), latest)
+
+
+def _periods(names: Sequence[str] | None) -> QuerySet[Any]:
+    periods = JobPeriod.objects.filter(period__gte=WEEK.read_start()).exclude(release="")
+    return periods if names is None else periods.filter(job_name__in=names)

@@ -39,14 +39,17 @@ from .figures import (
     DAY,
     WEEK,
     Activity,
+    Change,
     Figures,
     Span,
     UnfinishedCounts,
     count_unfinished,
     read_activity,
+    read_changes,
+    read_deploys,
     read_percentiles,
+    read_releases,
 )
-from .releases import Change, read_changes, read_deploys, read_releases
 
 _PAGE_SIZE: Final = 100
 _RELEASES_AT_MOST: Final = 20

@@ -43,7 +43,6 @@ from ..common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from ..common.edits import ChangeFormMixin
 from ..common.fields import IntegerField
 from ..common.links import admin_url
-from ..common.missing_rows import redirect_from_missing
 from ..confirmations.base import Confirmation
 from .clone_form import CloneForm
 from .model_admins import JOB_ACTIONS
@@ -164,7 +163,7 @@ class JobAction(Confirmation[BaseJob]):
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
         if job is None:
-            return redirect_from_missing(page, request, str(object_id))
+            return page.redirect_from_missing(request, str(object_id))
         if not self.exists_for(job):
             raise Http404
         return self.confirm(page, request, job)

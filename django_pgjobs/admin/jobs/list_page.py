@@ -19,7 +19,6 @@ from django.core.exceptions import PermissionDenied
 from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
-from django.urls import NoReverseMatch
 from django.utils.http import urlencode
 from django.utils.text import Truncator
 
@@ -30,7 +29,7 @@ from ...states import FINAL, JobStatus
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ExtraPagesAdmin, may_see_payloads
-from ..common.links import admin_url, is_on_site
+from ..common.links import admin_url, is_on_site, optional_url
 from ..common.tenancy import shows_tenants
 from ..common.timeouts import cached_with_timeout, with_timeout
 from ..confirmations.bulk import (
@@ -341,12 +340,7 @@ def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
     dead = next((job for job in jobs if job.status == JobStatus.DEAD), None)
     if dead is None or not REDRIVE.is_allowed(request):
         return False
-    try:
-        admin_url(request, "completedjob", "act-redrive", dead.pk)
-    except NoReverseMatch:
-        # A project's subclass may leave out a page.
-        return False
-    return True
+    return bool(optional_url(request, "completedjob", "act-redrive", dead.pk))
 
 
 def _rows_context(

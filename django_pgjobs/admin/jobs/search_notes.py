@@ -23,8 +23,7 @@ from ..common.timeouts import with_timeout
 from .filters import PERIODS, JobFilterForm, JobListFilter, known_queues
 from .lists import find_states
 from .paging import read_page
-from .search import ID_LOOKUP, Search
-from .search_terms import Text
+from .search import ID_LOOKUP, Search, Text
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,8 +31,7 @@ from ...operations.privacy.task_search import task_parameter_names
 from ...utils.parsing import parse_integer, parse_list
 from ...utils.parsing.suggestions import nearest
 from ..arguments import tenant
-from ..erasure_list import ErasureList, parse_erasure_list
-from ..erasure_review import ListReview, find_lines_to_check
+from ..erasure_list import ErasureList, ListReview, find_lines_to_check, parse_erasure_list
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards

@@ -8,7 +8,7 @@ from typing import Any
 from ...operations.actions import pause, pause_job
 from ...operations.actions.tenant_caps import pause_tenant
 from ..arguments import future
-from ..interaction import add_no_input_option, shell_user
+from ..interaction import add_no_input_option
 from ..queue_command import QueueCommand
 
 
@@ -16,6 +16,10 @@ class Command(QueueCommand):
     help = "Pause queues, job names or tenants: no new jobs start, but running jobs continue."
     participle = "paused"
     unchanged = "already paused"
+    apply_to_queue = staticmethod(pause)
+    apply_to_job = staticmethod(pause_job)
+    apply_to_tenant = staticmethod(pause_tenant)
+    keywords = ("reason", "until")
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         super().add_arguments(parser)
@@ -30,13 +34,3 @@ class Command(QueueCommand):
         super().note_unknown(options, message)
         if self.is_interactive(options):
             self.ask("Pause it anyway?")
-
-    def apply(self, queue: str, options: dict[str, Any]) -> bool:
-        return pause(shell_user(), queue, reason=options["reason"], until=options["until"])
-
-    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
-        return pause_job(shell_user(), name, reason=options["reason"], until=options["until"])
-
-    def apply_to_tenant(self, tenant_id: int, options: dict[str, Any]) -> bool:
-        reason = options["reason"]
-        return pause_tenant(shell_user(), tenant_id, reason=reason, until=options["until"])

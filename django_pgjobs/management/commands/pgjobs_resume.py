@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from ...operations.actions import resume, resume_job
 from ...operations.actions.tenant_caps import resume_tenant
-from ..interaction import shell_user
 from ..queue_command import QueueCommand
 
 
@@ -14,12 +11,6 @@ class Command(QueueCommand):
     help = "Resume paused queues, job names or tenants, so that their jobs can start again."
     participle = "resumed"
     unchanged = "was not paused"
-
-    def apply(self, queue: str, options: dict[str, Any]) -> bool:
-        return resume(shell_user(), queue, reason=options["reason"])
-
-    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
-        return resume_job(shell_user(), name, reason=options["reason"])
-
-    def apply_to_tenant(self, tenant_id: int, options: dict[str, Any]) -> bool:
-        return resume_tenant(shell_user(), tenant_id, reason=options["reason"])
+    apply_to_queue = staticmethod(resume)
+    apply_to_job = staticmethod(resume_job)
+    apply_to_tenant = staticmethod(resume_tenant)
