@@ -36,9 +36,8 @@ from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
 from .jobs.tables import visible_jobs, visible_rows
 from .schedules.list_page import read_schedules
-from .tenant_caps import CAP, PAUSE, RESUME, TenantConfirmation
+from .tenant_actions import CAP, ERASE, OFFBOARD, PAUSE, RESUME, TenantConfirmation
 from .tenant_pages import settings_url
-from .tenant_removal import ERASE, OFFBOARD
 
 #: Rows per section.
 _SHOWN: Final = 10

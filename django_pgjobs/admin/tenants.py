@@ -73,12 +73,12 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     list_template = "pgjobs/tenants.html"
     pages: ClassVar[Any] = {
         "tenant": lambda: views.tenant_detail.show_tenant,
-        "pause": lambda: views.tenant_caps.PAUSE.view,
-        "resume": lambda: views.tenant_caps.RESUME.view,
-        "offboard": lambda: views.tenant_removal.OFFBOARD.view,
-        "erase": lambda: views.tenant_removal.ERASE.view,
-        "cap": lambda: views.tenant_caps.CAP.view,
-        "uncap": lambda: views.tenant_caps.UNCAP.view,
+        "pause": lambda: views.tenant_actions.PAUSE.view,
+        "resume": lambda: views.tenant_actions.RESUME.view,
+        "offboard": lambda: views.tenant_actions.OFFBOARD.view,
+        "erase": lambda: views.tenant_actions.ERASE.view,
+        "cap": lambda: views.tenant_actions.CAP.view,
+        "uncap": lambda: views.tenant_actions.UNCAP.view,
     }
     ordering = ("tenant_id",)
 
@@ -126,7 +126,9 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         obj.refresh_from_db()
         if obj.is_paused:
             title = views.tenant_detail.tenant_label(request, obj.pk)
-            self.message_user(request, views.tenant_caps.describe_cap(title, 0), messages.WARNING)
+            self.message_user(
+                request, views.tenant_actions.describe_cap(title, 0), messages.WARNING
+            )
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         is_permitted = super().has_change_permission(request, obj)

@@ -9,23 +9,11 @@ from ..operations.actions import breakers, limits, queues, schedules, workers
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
-from . import (
-    errors,
-    tenant_caps,
-    tenant_detail,
-    tenant_pages,
-    tenant_removal,
-    worker_pages,
-)
+from . import errors, tenant_actions, tenant_detail, tenant_pages, worker_pages
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, tenancy, timeouts
 from .confirmations import bulk
-from .gates import (
-    batch_pages,
-    breaker_pages,
-    limit_overrides,
-    limit_pages,
-)
+from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages
 from .job_names import actions as name_actions
 from .job_names import pages as name_pages
 from .jobs import actions as job_actions
@@ -75,10 +63,9 @@ __all__ = [
     "tables",
     "tags",
     "tenancy",
-    "tenant_caps",
+    "tenant_actions",
     "tenant_detail",
     "tenant_pages",
-    "tenant_removal",
     "timeouts",
     "waiting_runs",
     "worker_pages",

@@ -19,12 +19,7 @@ from ..exceptions import OperationError
 from ..models import ActiveJob, CompletedJob
 from ..monitoring.database.schema import require_schema
 from ..operations.job_names import without_included
-from ..operations.known_names import (
-    KnownNames,
-    explain_job_name,
-    find_job_name,
-    nearest_job_name,
-)
+from ..operations.known_names import KnownNames, explain_job_name, find_job_name, nearest_job_name
 from ..utils.parsing import parse_list
 from ..utils.parsing.suggestions import nearest, suggest
 

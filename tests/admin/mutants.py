@@ -1,4 +1,4 @@
-"""Mutation testing of the admin's guards in Python: ``make mutants``.
+"""Mutation testing of the admin's guards in Python: ``make search NAME=mutants``.
 
 Each guard is removed from a copy of the project, and its test must then fail. The guards in SQL
 are in ``tests/protocol/mutants.py``.
@@ -216,7 +216,7 @@ MUTANTS = {
         "admin/common/test_home_page.py::test_a_user_without_our_permissions_gets_neither_link_nor_count",
     ),
     "totals of finished jobs without the permission to view them": Mutant(
-        "admin/overview/totals.py",
+        "admin/overview/activity.py",
         "is_finished and not sees_finished",
         "False",
         TOTALS + "totals_need_the_permission_of_their_list",
@@ -456,19 +456,19 @@ MUTANTS = {
         HOLDS + "each_part_of_a_hold_needs_its_permission",
     ),
     "the cap of another tenant": Mutant(
-        "admin/tenant_caps.py",
+        "admin/tenant_actions.py",
         " or not may_access_tenant(request.user, tenant_id)",
         "",
         HOLDS + "a_user_of_one_tenant_can_change_only_its_cap",
     ),
     "a first cap without the permission to add it": Mutant(
-        "admin/tenant_caps.py",
+        "admin/tenant_actions.py",
         "has_permission(request.user, ADD_TENANT) and page.has_add_permission(request)",
         "True",
         HOLDS + "a_tenants_first_cap_needs_the_permission_to_add_its_settings",
     ),
     "the page of a cap without its permission": Mutant(
-        "admin/tenant_caps.py",
+        "admin/tenant_actions.py",
         "permission=CHANGE_TENANT",
         'permission="django_pgjobs.view_tenantconfig"',
         HOLDS + "a_tenants_first_cap_needs_the_permission_to_change_settings_too",
@@ -496,6 +496,13 @@ MUTANTS = {
         "if is_limited:",
         "if False:",
         "monitoring/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
+    ),
+    "a pause's details for a user of one tenant": Mutant(
+        "monitoring/reasons.py",
+        "self.facts(is_limited=is_limited)",
+        "self.facts()",
+        "monitoring/test_reasons.py"
+        "::test_a_user_of_one_tenant_learns_only_how_long_a_pause_has_lasted",
     ),
     "a form that acts twice": Mutant(
         "admin/common/base.py",
@@ -624,13 +631,13 @@ MUTANTS = {
         "admin/jobs/test_clones.py::test_a_clone_for_another_tenant_is_not_revealed",
     ),
     "offboarding without its permissions": Mutant(
-        "admin/tenant_removal.py",
+        "admin/tenant_actions.py",
         "all(has_permission(request.user, name) for name in OFFBOARD_PERMISSIONS)",
         "True",
         BUTTONS + "offboarding_needs_more_than_the_permission_to_change_settings",
     ),
     "erasing a tenant without its permission": Mutant(
-        "admin/tenant_removal.py",
+        "admin/tenant_actions.py",
         "permission=ERASE_JOB",
         'permission="django_pgjobs.view_tenantconfig"',
         BUTTONS + "offboarding_needs_more_than_the_permission_to_change_settings",

@@ -1,27 +1,47 @@
-"""The overview's totals, and its charts of the last hour, day or week.
+"""The overview's totals by state, and its charts of the last hour, day or week.
 
 A ``Span`` is the time that the charts cover, divided into *periods*, each of which is one bar.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.http import HttpRequest
 
 from ...conf import get_connection
-from ...monitoring.status.health import (
-    HealthData,
-)
+from ...monitoring.status.health import HealthData
+from ...monitoring.status.problems import COUNT_AT_MOST
+from ...operations.access.actors import has_permission
+from ...states import FINAL, JobStatus
+from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_periods
+from ...store.monitoring.totals import count_by_state
 from ..common.charts import Chart, chart_of_counts, chart_of_times
+from ..common.links import admin_url
 from ..common.timeouts import cached_with_timeout
 from ..job_names.figures import HOUR, WEEK, Span, read_week
-from .totals import read_totals
+from ..jobs.counts import Count
+from ..jobs.lists import ALWAYS_SHOWN, LISTS_BY_STATE
 
 #: A chart with fewer bars is mostly empty.
 _BARS_AT_LEAST: Final = 5
+
+#: Counting a job for the totals can mean reading its row.
+COUNTED_AT_MOST: Final = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Total:
+    """The jobs in one state, and the URL of their list. Finished jobs are those of one day."""
+
+    label: str
+    count: Count
+    url: str
+    is_finished: bool
 
 
 def read_activity(request: HttpRequest, span: Span, health: HealthData | None) -> dict[str, Any]:
@@ -36,7 +56,7 @@ def read_activity(request: HttpRequest, span: Span, health: HealthData | None) -
     hour_ago = since if span is HOUR else HOUR.read_start()
     day_ago = HOUR.end_of(hour_ago) - timedelta(days=1)
     return {
-        "totals": read_totals(request, health.queues, day_ago) if health else [],
+        "totals": _read_totals(request, health.queues, day_ago) if health else [],
         "charts": charts,
         "shows_charts": is_busy or "span" in request.GET,
     }
@@ -72,3 +92,35 @@ def _read_week_charts(request: HttpRequest, since: datetime) -> list[Chart] | No
     completed = [period.completed for period in periods]
     failed = [period.failed for period in periods]
     return [chart_of_counts(since, WEEK.period, completed, failed)]
+
+
+def _read_totals(
+    request: HttpRequest, queues: Sequence[QueueState], since: datetime
+) -> list[Total]:
+    """Return the totals that the user may see, or none if counting times out."""
+    rows = cached_with_timeout(
+        request,
+        lambda: count_by_state(get_connection(), since=since, most=COUNTED_AT_MOST),
+        "totals",
+        since,
+    )
+    if rows is None:
+        return []
+    counts = {row.state: Count(row.jobs, row.is_cut) for row in rows}
+    pending = [queue.pending for queue in queues]
+    counts[JobStatus.PENDING] = Count(sum(pending), is_cut=COUNT_AT_MOST in pending)
+    counts[JobStatus.RUNNING] = Count(sum(queue.running for queue in queues))
+    return list(_visible_totals(request, counts))
+
+
+def _visible_totals(request: HttpRequest, counts: dict[str, Count]) -> Iterator[Total]:
+    sees_finished = has_permission(request.user, "django_pgjobs.view_completedjob")
+    for state in filter(None, LISTS_BY_STATE):
+        is_finished = state in FINAL
+        if is_finished and not sees_finished:
+            continue
+        if counts[state].jobs or state in ALWAYS_SHOWN:
+            model = "completedjob" if is_finished else "activejob"
+            period = "day" if is_finished else None
+            url = admin_url(request, model, status=state.value, since=period)
+            yield Total(state.label.capitalize(), counts[state], url, is_finished)

@@ -26,12 +26,7 @@ from ...monitoring.status.problems import Problem, Subject
 from ...monitoring.status.remedies import Action, Remedy
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
-from ...operations.actions import (
-    CANCEL_JOB,
-    MANAGE_BREAKER,
-    PAUSE_QUEUE,
-    REDRIVE_JOB,
-)
+from ...operations.actions import CANCEL_JOB, MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB
 from ...operations.actions.limits import CHANGE_LIMIT
 from ...operations.actions.moves import MOVE_JOB
 from ...operations.actions.purges import PURGE_JOB

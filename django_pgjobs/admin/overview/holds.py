@@ -34,7 +34,7 @@ from ...store.monitoring.stuck import BlockedJobs
 from ...utils.translation import gettext as _
 from ..common.links import optional_url
 from ..gates.limit_pages import label_key
-from ..tenant_caps import describe_cap
+from ..tenant_actions import describe_cap
 from .pauses import describe_pause
 
 #: How many holds of each kind are read, and how far a tenant's pending jobs are counted.

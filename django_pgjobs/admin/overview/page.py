@@ -26,10 +26,7 @@ from ...conf import get_connection, get_settings
 from ...monitoring.database.findings import format_number
 from ...monitoring.status.causes import rank
 from ...monitoring.status.disruptions import find_write_problem
-from ...monitoring.status.health import (
-    HealthData,
-    read_problems_of_tenants,
-)
+from ...monitoring.status.health import HealthData, read_problems_of_tenants
 from ...monitoring.status.named_tenants import find_hashed_tenants
 from ...monitoring.status.problems import Kind, Problem, format_job_count
 from ...monitoring.status.remedies import remedy
@@ -55,7 +52,6 @@ from ..jobs.lists import WorkflowState
 from ..queues.rows import QueueFigures, queue_rows, read_figures
 from .activity import read_activity
 from .fixes import Fix, fix_for, is_visible, job_name_to_pause
-from .heartbeat import is_heartbeat_withheld
 from .holds import (
     HealthDataWithHolds,
     describe_holds,
@@ -65,8 +61,7 @@ from .holds import (
 )
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules, read_schedule_tenant_labels
-from .redrives import Redrive, read_redrives
-from .webhooks import read_dead_webhooks
+from .notices import Redrive, is_heartbeat_withheld, read_dead_webhooks, read_redrives
 
 ProblemWithFix = tuple[Problem, Fix | None]
 

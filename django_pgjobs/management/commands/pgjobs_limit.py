@@ -8,11 +8,7 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...conf import get_connection
-from ...operations.actions.limit_keys import (
-    find_limit_declarations,
-    override_key,
-    stored_key,
-)
+from ...operations.actions.limit_keys import find_limit_declarations, override_key, stored_key
 from ...operations.actions.limits import COLUMNS, override_limit
 from ...operations.typed_keys import read_key_part
 from ...schema.gate_names import gate_label

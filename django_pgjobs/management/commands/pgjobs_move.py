@@ -9,10 +9,7 @@ from django.core.management.base import CommandError
 
 from ...operations.actions import reassignments
 from ...operations.actions.forecasts import ALREADY_THERE, FINISHED, RUNNING, Batches, Forecast
-from ...operations.actions.moves import (
-    JobMove,
-    check_destination,
-)
+from ...operations.actions.moves import JobMove, check_destination
 from ...operations.filters import UnfinishedFilter
 from ...states import FINAL, JobStatus
 from ...store.execute import JobId

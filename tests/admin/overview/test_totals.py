@@ -10,7 +10,7 @@ import pytest
 from django.db import connection
 from django.utils.html import strip_tags
 
-from django_pgjobs.admin.overview import totals
+from django_pgjobs.admin.overview import activity
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute
 from tests import factories
@@ -73,7 +73,7 @@ def test_each_total_leads_to_its_jobs(viewer):
 
 
 def test_counting_stops_at_a_limit(viewer, monkeypatch):
-    monkeypatch.setattr(totals, "COUNTED_AT_MOST", 2)
+    monkeypatch.setattr(activity, "COUNTED_AT_MOST", 2)
     for _ in range(3):
         factories.dead_job()
         factories.cancelled_job()

@@ -1,28 +1,39 @@
-"""The overview's notices of bulk redrives that are under way.
+"""The overview's notices, which report something that isn't a problem of its own.
 
-If one of them will reach all the dead jobs of a problem, the overview doesn't offer another retry.
+- Bulk redrives that are under way. If one of them will reach all the dead jobs of a problem, the
+  overview doesn't offer another retry.
+- Customers' dead webhooks, which are not a problem of the site.
+- An alert heartbeat that has been stopped on purpose.
 """
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Final
 
+from django.db.models.functions import Now
 from django.http import HttpRequest
 
-from ...conf import get_connection, get_settings
+from ...conf import get_connection, get_settings, get_shards
 from ...models import BulkAct
-from ...monitoring.status.problems import Problem
+from ...models.internal import AlertState
+from ...monitoring.alerts.ledger import Ledger
+from ...monitoring.status.health import DEAD_WITHIN
+from ...monitoring.status.problems import COUNT_AT_MOST, Problem, format_job_count
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...operations.bulk.requests import requested_filter
 from ...operations.filters import UnsuccessfulFilter
 from ...producer.options import to_aware_utc
-from ...states import JobStatus
+from ...states import EVENT_JOBS, JobStatus
+from ...store.monitoring.errors import count_dead_webhooks
 from ...store.monitoring.server import read_now
 from ..common.links import admin_url
 from ..common.shards import with_shard
+from ..common.timeouts import cached_with_timeout, with_timeout
 
 _REDRIVES_AT_MOST: Final = 10
 
@@ -105,3 +116,45 @@ def _progress_url(action: BulkAct, request: HttpRequest) -> str:
         return ""
     url = admin_url(request, "auditentry", "change", action.pk)
     return with_shard(url, get_settings().database)
+
+
+@dataclass(frozen=True, slots=True)
+class DeadWebhooks:
+    """The number of a shard's dead webhooks, and the URL of their list. ``shard`` may be empty."""
+
+    shard: str
+    count: str
+    url: str
+
+
+def read_dead_webhooks(request: HttpRequest) -> list[DeadWebhooks]:
+    """Return the current shard's notice, if it has one, for a user who sees all tenants."""
+    settings = get_settings()
+    if not (settings.outbox and has_permission(request.user, "django_pgjobs.view_completedjob")):
+        return []
+    read = partial(count_dead_webhooks, get_connection(), within=DEAD_WITHIN, most=COUNT_AT_MOST)
+    if not (count := cached_with_timeout(request, read, "dead webhooks")):
+        return []
+    url = admin_url(request, "completedjob", "changelist", status="dead", job=EVENT_JOBS[0])
+    shard = settings.database if settings.shards else ""
+    return [DeadWebhooks(shard, format_job_count(count), with_shard(url, settings.database))]
+
+
+def is_heartbeat_withheld() -> bool:
+    """Return whether the heartbeat has stopped, because no channel has delivered an alert.
+
+    This isn't a worker's heartbeat. It is a periodic request to ``ALERT_HEARTBEAT_URL``, where an
+    outside monitor raises the alarm if the requests stop. They are withheld while no channel can
+    deliver an alert, so that the monitor alerts the operators instead.
+    """
+    settings = get_settings()
+    # Only the first database has a heartbeat.
+    if not settings.alert_heartbeat_url or get_shards()[settings.database].number:
+        return False
+    row = with_timeout(AlertState.objects.values_list("state", Now()).first)
+    if row is None:
+        return False
+    state, now = row
+    return Ledger.from_json(json.dumps(state)).is_delivery_overdue(
+        to_aware_utc(now), settings.alert_interval
+    )

@@ -1,8 +1,9 @@
-"""The confirmations that pause, resume and cap a tenant, on all shards."""
+"""The confirmations that pause, resume, cap, offboard and erase a tenant, on all shards."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
+from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
 from django import forms
@@ -16,8 +17,11 @@ from ..models import TenantConfig
 from ..monitoring.tenant_keys import read_tenant_labels
 from ..operations.access.actors import has_permission
 from ..operations.access.tenants import may_access_tenant
-from ..operations.actions import tenant_caps
+from ..operations.actions import CANCEL_JOB, tenant_caps
+from ..operations.actions.erasure import ERASE_JOB
 from ..operations.actions.tenant_caps import ADD_TENANT, CHANGE_TENANT, LARGEST_CAP
+from ..operations.actions.tenant_erasure import erase_tenant, preview_tenant
+from ..operations.actions.tenant_offboarding import OFFBOARD_PERMISSIONS, offboard_tenant
 from ..operations.tenant_names import find_tenant_id, format_tenant
 from ..shards import on_shard
 from ..utils.translation import gettext as _
@@ -29,6 +33,9 @@ from .common.tabs import tenant_url
 from .common.tenancy import is_being_moved
 from .confirmations.base import Confirmation, Prompt
 from .job_names.actions import PauseJobForm
+
+#: How long an offboarding waits for running jobs to stop.
+_TIMEOUT: Final = timedelta(seconds=10)
 
 
 class Tenant(NamedTuple):
@@ -50,6 +57,21 @@ class CapForm(forms.Form):
         max_value=LARGEST_CAP,
     )
     reason = reason_field(required=False)
+
+
+class EraseForm(forms.Form):
+    """Asks for a required reason."""
+
+    reason = reason_field(required=True)
+
+
+class OffboardForm(forms.Form):
+    """Asks whether failure hooks run, and for a required reason."""
+
+    run_hooks = forms.BooleanField(
+        label=gettext_lazy("Run the failure hooks of the cancelled jobs"), required=False
+    )
+    reason = reason_field(required=True)
 
 
 class TenantConfirmation(Confirmation[Tenant]):
@@ -178,10 +200,91 @@ class _Uncap(_Cap):
         return Prompt(_("Remove the cap of %(tenant)s?"), paragraphs, _("Remove cap"))
 
 
+class _Offboard(TenantConfirmation):
+    def is_allowed(self, request: HttpRequest) -> bool:
+        return all(has_permission(request.user, name) for name in OFFBOARD_PERMISSIONS)
+
+    def may_change(
+        self, page: ExtraPagesAdmin, request: HttpRequest, config: TenantConfig | None
+    ) -> bool:
+        may_delete = page.has_delete_permission(request, config)
+        return may_delete and super().may_change(page, request, config)
+
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        effect = _(
+            "This pauses the tenant, deletes its schedules, cancels its jobs, and then deletes "
+            "its settings and quotas. Lock the customer out first, because new jobs would run."
+        )
+        try:
+            found = offboard_tenant(request.user, tenant.id, dry_run=True)
+        except OperationError as error:
+            extent = str(error)
+        else:
+            extent = _("Unfinished jobs: %(jobs)d. Schedules: %(schedules)d.") % {
+                "jobs": len(found.cancelled),
+                "schedules": len(found.schedules),
+            }
+        return Prompt(_("Offboard tenant %(tenant)s?"), [effect, extent], _("Offboard tenant"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        result = offboard_tenant(request.user, tenant.id, timeout=_TIMEOUT, **data)
+        if result.remaining:
+            text = _(
+                "Tenant %(tenant)s is paused, but some of its jobs have not ended yet. "
+                "Offboard it again when they have."
+            )
+        else:
+            text = _("Tenant %(tenant)s was offboarded.")
+        return not result.remaining, text % {"tenant": tenant.label}
+
+
+class _Erase(TenantConfirmation):
+    def is_allowed(self, request: HttpRequest) -> bool:
+        return super().is_allowed(request) and has_permission(request.user, CANCEL_JOB)
+
+    def may_change(
+        self, page: ExtraPagesAdmin, request: HttpRequest, config: TenantConfig | None
+    ) -> bool:
+        """Return True: an erasure leaves the tenant's settings alone."""
+        return True
+
+    def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
+        effect = _(
+            "This cancels the tenant's jobs, deletes its schedules, and erases all that its jobs "
+            "stored. It can't be undone."
+        )
+        try:
+            found = preview_tenant(request.user, tenant.id)
+        except OperationError as error:
+            extent = str(error)
+        else:
+            counts = {"jobs": found.jobs, "schedules": found.schedules}
+            extent = _("Jobs: %(jobs)d. Schedules: %(schedules)d.") % counts
+        return Prompt(_("Erase the data of tenant %(tenant)s?"), [effect, extent], _("Erase data"))
+
+    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
+        result = erase_tenant(request.user, tenant.id, **data)
+        is_done = not (result.running or result.declared or result.kept_files or result.unreached)
+        if is_done:
+            text = _("The data of tenant %(tenant)s was erased.")
+        else:
+            text = _(
+                "The erasure of tenant %(tenant)s is incomplete. Run pgjobs_erase --tenant to see "
+                "what is left."
+            )
+        return is_done, text % {"tenant": tenant.label}
+
+
 PAUSE: Final = _Pause(permission=CHANGE_TENANT, label=gettext_lazy("Pause…"), form=PauseJobForm)
 RESUME: Final = _Resume(permission=CHANGE_TENANT, label=gettext_lazy("Resume…"))
 CAP: Final = _Cap(permission=CHANGE_TENANT, label=gettext_lazy("Change cap…"))
 UNCAP: Final = _Uncap(permission=CHANGE_TENANT)
+ERASE: Final = _Erase(
+    permission=ERASE_JOB, label=gettext_lazy("Erase…"), form=EraseForm, is_dangerous=True
+)
+OFFBOARD: Final = _Offboard(
+    permission=CHANGE_TENANT, label=gettext_lazy("Offboard…"), form=OffboardForm, is_dangerous=True
+)
 
 
 def describe_cap(tenant: str, cap: int | None) -> str:
