@@ -15,13 +15,18 @@ from django.core.management import CommandError, call_command
 from django.db import connection
 
 import django_pgjobs
-from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import ledger
 from tests.combinations.client import Client, pick
 from tests.combinations.jobs import JOBS, release
 from tests.combinations.plan import Request
-from tests.fixtures.workers import PATIENCE
+from tests.rig.processes import PATIENCE
+
+try:
+    from django_pgjobs import operations
+except ImportError:
+    # Older revisions of the package.
+    from django_pgjobs.administration import operations
 
 #: Seconds after which an open request commits, in case the scenario is waiting for its locks.
 LONGEST_REQUEST = 2.5
