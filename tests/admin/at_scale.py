@@ -1,4 +1,6 @@
-"""Rows and partitions read with 10 million finished and 1 million other jobs: ``make budgets``.
+"""Rows and partitions read with 10 million finished and 1 million other jobs.
+
+Run it with ``make search NAME=budgets``.
 
 With ``DATABASE_URL`` and ``--reuse-db`` the tables are filled only once.
 """

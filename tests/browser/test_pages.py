@@ -1,6 +1,6 @@
 """Every page in a browser: it passes axe-core, fits the window and shows its fields.
 
-``make browser`` checks all pages in all views, with Django's theme and with django-unfold.
+``make integration NAME=browser`` checks all pages in all views, with Django's theme and Unfold.
 """
 
 from __future__ import annotations

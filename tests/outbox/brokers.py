@@ -30,7 +30,7 @@ from tests.chaos.proxy import Proxy
 from tests.fixtures.workers import PATIENCE, wait_until
 from tools.machine import LOOPBACK, accepts_connections, free_port
 
-#: The number of events for ``make brokers``; 0 in other runs.
+#: The number of events for ``make integration NAME=brokers``; 0 in other runs.
 LONG_RUN = int(os.environ.get("PGJOBS_EVENTS", "0"))
 
 #: Installed by the dev extra.

@@ -1,6 +1,6 @@
 """Events survive whatever is killed on their way: the relay, the broker, the database server.
 
-``make brokers`` runs this at length, with each broker.
+``make integration NAME=brokers`` runs this at length, with each broker.
 """
 
 from __future__ import annotations

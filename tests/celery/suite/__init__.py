@@ -1,1 +1,1 @@
-"""Celery's own integration tests, unedited, on our transport: ``make celery-suite``."""
+"""Celery's own integration tests, unedited: ``make integration NAME=celery-suite``."""
