@@ -26,7 +26,7 @@ from django.db import connections, models, transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseBadRequest, HttpResponseRedirect
 from django.template.response import TemplateResponse
 from django.urls import URLPattern, path
-from django.utils.text import capfirst
+from django.utils.text import Truncator, capfirst
 
 from ...conf import get_settings
 from ...definitions.definition import is_text
@@ -37,7 +37,6 @@ from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
-from ..lazy import views
 from .edits import ChangeFormMixin, lock_row
 from .fields import IntegerField, TenantIdInput
 from .links import admin_url
@@ -279,7 +278,7 @@ class ExtraPagesAdmin(GuardedAdmin):
 
     def redirect_from_missing(self, request: HttpRequest, key: str) -> HttpResponse:
         """Lead to the list, and say that a row is gone. So is one that the user may not see."""
-        name = f"{capfirst(self.opts.verbose_name)} {views.markup.shorten(key)}"
+        name = f"{capfirst(self.opts.verbose_name)} {Truncator(key).chars(200)}"
         text = _("%(name)s no longer exists.") % {"name": name}
         self.message_user(request, text, messages.WARNING)
         return HttpResponseRedirect(admin_url(request, self.opts.model_name))
