@@ -23,10 +23,10 @@ from tests.combinations.plan import Request
 from tests.rig.processes import PATIENCE
 
 try:
-    from django_pgjobs import operations
+    from django_pgjobs.operations import actions
 except ImportError:
     # Older revisions of the package.
-    from django_pgjobs.administration import operations
+    from django_pgjobs.administration import operations as actions
 
 #: Seconds after which an open request commits, in case the scenario is waiting for its locks.
 LONGEST_REQUEST = 2.5
@@ -180,7 +180,7 @@ class ScenarioPlayer:
     def _cancel(self, began, job):
         """Cancel a job that was unfinished after ``began``. Its parent may have cancelled it."""
         if job:
-            answer = operations.cancel([job])
+            answer = actions.cancel(None, [job])
             if not answer.skipped:
                 was_running = bool(answer.requested)
                 ledger.write("cancel", self.tenant, began=began, job=job, was_running=was_running)
@@ -191,7 +191,7 @@ class ScenarioPlayer:
             # The redrive removes the job's end from the history.
             self.observe()
             began = time()
-            answer = operations.redrive([job])
+            answer = actions.redrive(None, [job])
             for returned in answer.redriven + answer.dependents:
                 ledger.write("redrive", self.tenant, began=began, job=returned, cause=job)
 
