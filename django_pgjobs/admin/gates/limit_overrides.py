@@ -8,7 +8,8 @@ an override of 0 pauses its jobs. Resuming removes those zeros, for all jobs or 
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple, cast
+from dataclasses import dataclass
+from typing import Any, Final, cast
 
 from django import forms
 from django.contrib import messages
@@ -241,7 +242,8 @@ def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
     return [scope, others]
 
 
-class PausedLimit(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class PausedLimit:
     """A limit, and one of its stored keys. The key is empty for all jobs."""
 
     limit: Limit
@@ -283,15 +285,15 @@ class _Resume(Confirmation[PausedLimit]):
     def describe(
         self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit
     ) -> dict[str, Any]:
-        limit, key = subject
-        if key:
+        if subject.key:
             title = _("Resume limit %(name)s for %(key)s?")
             effect = _("This removes the override of 0. Any other override stays.")
         else:
             title = _("Resume limit %(name)s?")
             effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
+        values = {"name": subject.limit.name, "key": read_key_label(request, subject.key)}
         return {
-            "title": title % {"name": limit.name, "key": read_key_label(request, key)},
+            "title": title % values,
             "paragraphs": [effect],
             "button": _("Resume"),
             "back": overview_url(request),
@@ -300,7 +302,6 @@ class _Resume(Confirmation[PausedLimit]):
     def perform(
         self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
     ) -> HttpResponse | None:
-        limit, key = subject
         reason = form.cleaned_data["reason"]
         try:
             # A shard that was down during an earlier attempt has zeros that the others don't.
@@ -309,7 +310,7 @@ class _Resume(Confirmation[PausedLimit]):
             form.add_error(None, str(error))
             return None
         lifted = any(answers.values())
-        if not _warn_if_paused(page, request, limit, key):
+        if not _warn_if_paused(page, request, subject.limit, subject.key):
             text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
             page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
         return HttpResponseRedirect(overview_url(request))
