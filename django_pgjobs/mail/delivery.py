@@ -35,13 +35,12 @@ from ..handler.errors import set_fingerprint_stem
 from ..handler.faults import blame
 from ..models import ActiveJob, JobAttempt, JobWorker, Limit
 from ..schema.faults import Fault
-from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB
+from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB, UNCONFIRMED_MAIL
 from ..store.execute import JobId
 from ..store.history import read_lifetimes
 from .options import read_limits
 from .replies import (
     FINGERPRINTS,
-    Scope,
     disable_client_retries,
     is_permanent,
     is_throttled_or_refused,
@@ -229,7 +228,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
             context.save_cursor(_DELIVERED if is_sent else reached)
     if refused:
         text = f"The provider refused these recipients: {refused}"
-        _reject(text, scope_of_statuses(refused.values()), error)
+        _reject(text, FINGERPRINTS[scope_of_statuses(refused.values())], error)
     if is_sent:
         if error:
             text = "An email was sent, but then its backend raised an error."
@@ -281,19 +280,20 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
         if earlier_copies <= 1:
             delay = timedelta(minutes=30) if earlier_copies else None
             raise Unanswered(text, delay=delay) from error
-    if may_be_sent or is_permanent(error):
-        _reject(text, scope_of_error(error), error)
+        _reject(text, UNCONFIRMED_MAIL, error)
+    if is_permanent(error):
+        _reject(text, FINGERPRINTS[scope_of_error(error)], error)
     raise error
 
 
-def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
-    """Raise MessageRejected, with a separate fingerprint for each scope.
+def _reject(text: str, fingerprint: str, cause: Exception | None) -> NoReturn:
+    """Raise MessageRejected, with a fingerprint that starts like this one.
 
-    The scope says how much mail the rejection affects, from one unknown address to all mail.
+    It says how much mail the rejection affects, from one unknown address to all mail.
     With one fingerprint, muting the errors of mistyped addresses would also hide an outage.
     """
     error = MessageRejected(text)
-    set_fingerprint_stem(error, FINGERPRINTS[scope])
+    set_fingerprint_stem(error, fingerprint)
     raise error from cause
 
 

@@ -15,6 +15,8 @@ EMAIL_BREAKER: Final = "django_pgjobs.mail"
 UNKNOWN_ADDRESS: Final = "c637f52853319799"
 REFUSED_RECIPIENT: Final = "d6121e2b2a009467"
 REFUSED_MAIL: Final = "229915b3b461a350"
+#: Likewise, for an email that the provider got three times without confirming it.
+UNCONFIRMED_MAIL: Final = "7be04c1a95d2f368"
 
 
 def is_sent_email(job_name: str, payload: Container[str]) -> bool:

@@ -12,7 +12,7 @@ from django.core.mail import EmailMessage
 
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.schema.mail_names import REFUSED_MAIL
+from django_pgjobs.schema.mail_names import REFUSED_MAIL, UNCONFIRMED_MAIL
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail.sending import ANN, BOB, attempt, send
 from tools.machine import LOOPBACK
@@ -184,6 +184,7 @@ def test_a_lost_reply_sends_three_copies_at_most(provider, name, answer):
 
     assert [attempt() for _ in range(3)] == ["failed", "failed", "dead"]
     assert len(requests) == 3
+    assert CompletedJob.objects.get().fingerprint.startswith(UNCONFIRMED_MAIL)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"], ids=["unavailable", "handshake"])

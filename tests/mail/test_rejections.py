@@ -5,9 +5,14 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import operations
-from django_pgjobs.models import CompletedJob
+from django_pgjobs.models import CompletedJob, JobAttempt
 from django_pgjobs.monitoring.jobs.redrives import advise_redrive
-from django_pgjobs.schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
+from django_pgjobs.schema.mail_names import (
+    REFUSED_MAIL,
+    REFUSED_RECIPIENT,
+    UNCONFIRMED_MAIL,
+    UNKNOWN_ADDRESS,
+)
 from django_pgjobs.testing import run_jobs
 from tests.mail.sending import ANN, BOB, send
 from tests.monitoring.alerts.watching import alerts_within
@@ -76,6 +81,18 @@ def test_muting_one_never_hides_the_other(server, connection, muted, other, erro
     (alert,) = alerts_within(60, connection)
     assert error in alert.text
     assert ("mail provider" in alert.detail) == (other == SPAM)
+
+
+def test_mail_that_may_have_arrived_is_not_simply_to_be_retried(server, connection):
+    set_up_site(connection)
+    refuse(server, SPAM)
+    CompletedJob.objects.update(fingerprint=UNCONFIRMED_MAIL)
+    JobAttempt.objects.update(fingerprint=UNCONFIRMED_MAIL)
+
+    (alert,) = alerts_within(60, connection)
+
+    assert "three times" in alert.detail
+    assert "refusing" not in alert.detail
 
 
 @pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SPAM, True)])

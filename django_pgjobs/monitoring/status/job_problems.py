@@ -15,7 +15,7 @@ from typing import Final
 from ... import exceptions
 from ...definitions.registry import registry
 from ...handler.errors import http_status_in
-from ...schema.mail_names import REFUSED_MAIL, is_unknown_address
+from ...schema.mail_names import REFUSED_MAIL, UNCONFIRMED_MAIL, is_unknown_address
 from ...states import EXPIRED_FINGERPRINT
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
@@ -183,6 +183,12 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
         text = _(
             "A retry would run nothing: the arguments were erased, or a duplicate has "
             "completed. To dismiss this problem, delete the dead jobs."
+        )
+        return remedy(text)
+    if (jobs.fingerprint or "").startswith(UNCONFIRMED_MAIL):
+        text = _(
+            "The provider got this mail three times without confirming it. Check in its log "
+            "that none arrived before you retry."
         )
         return remedy(text)
     if jobs.repeating == jobs.jobs:
