@@ -438,9 +438,12 @@ def _shorten_arguments(texts: list[tuple[str, str]]) -> list[tuple[str, str]]:
 def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:
     """Return Python code that enqueues the job again.
 
-    Return None if it would reveal a masked value, or if an argument is an object that is rebuilt
-    from its annotation.
+    Return None if it would reveal a masked value, if an argument is an object that is rebuilt
+    from its annotation, or if the job's schema would convert the arguments a second time.
     """
+    definition = registry.load(job.job_name)
+    if definition is not None and definition.schema is not None:
+        return None
     try:
         options = options_of_copy(job)
     except UndecodablePayload:
@@ -450,7 +453,7 @@ def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> s
         return None
     if mask_arguments(job.job_name, arguments) != arguments:
         return None
-    return format_enqueue_code(job.job_name, registry.load(job.job_name), arguments, **options)
+    return format_enqueue_code(job.job_name, definition, arguments, **options)
 
 
 def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
@@ -146,6 +147,25 @@ def test_copy_as_code_keeps_a_queue_that_is_not_declared(operator, name, queue, 
     job = factories.pending_job(job_name=name, queue_name=queue)
 
     assert (f"queue={queue!r}" in page_of(operator, job).context["code"]) is is_kept
+
+
+@pytest.mark.parametrize("has_schema", [True, False])
+def test_copy_as_code_is_not_offered_if_a_schema_would_convert_again(
+    operator, declare, has_schema
+):
+    @dataclass
+    class InCents:
+        amount: int
+
+        def __post_init__(self):
+            self.amount *= 100
+
+    @declare(name="tests.pay", schema=InCents if has_schema else None)
+    def pay(*, amount: int): ...
+
+    job = ActiveJob.objects.get(pk=pay.enqueue(amount=5).id)
+
+    assert bool(page_of(operator, job).context["code"]) is not has_schema
 
 
 def test_copy_as_code_keeps_the_priority_and_the_tags(operator):
