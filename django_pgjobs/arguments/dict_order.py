@@ -49,6 +49,12 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     return " ".join(text if count == 1 else f"{text}*{count}" for text, count in runs)
 
 
+def describe_result_order(result: str) -> str | None:
+    """Return the entry for an encoded result, or None if jsonb keeps its order."""
+    has_dict = result.startswith(("{", "[")) and _OBJECT.search(result)
+    return describe_key_order(result, has_kwargs=True) if has_dict else None
+
+
 def read_key_order(meta: Any) -> Any:
     """Return the entry of a job's meta, which is JSON text or already parsed, or None."""
     if isinstance(meta, str):
@@ -74,6 +80,13 @@ def restore_order(payload: Any, order: Any) -> Any:
         return restored if next(positions, None) is None else payload
     except (ValueError, RecursionError):
         return payload
+
+
+def has_several_keys(value: Any) -> bool:
+    """Return whether parsed JSON contains a dict whose order could matter."""
+    objects: list[tuple[str, ...]] = []
+    _collect_keys([value], objects)
+    return bool(objects)
 
 
 def _sort_like_jsonb(keys: Iterable[str]) -> tuple[str, ...]:

@@ -11,18 +11,24 @@ fits the class. Reading it then raises ResultNotStored.
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from django.db import connections
+
 from ..adapters.pickles import pickled_from, unpickled_with_defaults
 from ..arguments.codec import Typed
+from ..arguments.dict_order import has_several_keys, restore_order
 from ..arguments.payloads import allowing_nul, decode_stored, not_stored_reason
 from ..arguments.safe_text import SAFE_BESIDE_NOTE, SAFE_NOTE, with_safe_text
 from ..conf import get_connection
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload, ResultNotStored
+from ..schema.job_meta import RESULT_ORDER
 from ..store.execute import JobId
 from ..store.gates.dependencies import EndedParent, read_parents
+from ..store.history import read_result_orders
 from .encryption import RESULT
 from .typed_results import decode_typed, is_typed, rebuild_returned, restore_enum_members
 
@@ -43,6 +49,22 @@ def raise_if_not_stored(job_id: int, reason: str | None) -> None:
         raise ResultNotStored(
             f"Job {job_id} is completed, but its result was not stored: {reason}"
         )
+
+
+def stored_result(job: Any) -> Any:
+    """Return the result in a job's row, with its keys in the order in which they were returned."""
+    meta = getattr(job, "meta", None)
+    order = meta.get(RESULT_ORDER) if isinstance(meta, dict) else None
+    return restore_order(getattr(job, "result", None), order)
+
+
+def with_key_orders(results: Mapping[JobId, Any], database: str) -> dict[JobId, Any]:
+    """Like ``stored_result``, for results by job id. Only those with dicts cost a query."""
+    ordered = dict(results)
+    if ids := [job_id for job_id, result in results.items() if has_several_keys(result)]:
+        for job_id, order in read_result_orders(connections[database], ids).items():
+            ordered[job_id] = restore_order(results[job_id], order)
+    return ordered
 
 
 def decode_result(job_id: int, stored: Any) -> Any:
@@ -187,8 +209,12 @@ def load_parents(job_id: int, predecessor: str | None = None) -> list[EndedParen
     Raises:
         LookupError: one of them is no longer in the history.
     """
+    connection = get_connection()
+    rows = read_parents(connection, job_id)
+    stored = {row.id: json.loads(row.result or "null") for row in rows}
+    results = with_key_orders(stored, connection.alias)
     parents = []
-    for row in read_parents(get_connection(), job_id):
+    for row in rows:
         if str(row.id) == predecessor:
             continue
         if row.status is None:
@@ -196,6 +222,5 @@ def load_parents(job_id: int, predecessor: str | None = None) -> list[EndedParen
                 f"Job {job_id} depends on job {row.id}, which is no longer in the history: "
                 "it was redriven, or its row was deleted."
             )
-        stored = json.loads(row.result or "null")
-        parents.append(decode_parent(row.id, row.name, row.status, stored, row.error))
+        parents.append(decode_parent(row.id, row.name, row.status, results[row.id], row.error))
     return parents

@@ -26,6 +26,8 @@ SOURCE_TAGS: Final = "source_tags"
 TENANT_KEY: Final = "tenant_key"
 #: The order of dict keys in ``payload``.
 KEY_ORDER: Final = "key_order"
+#: The order of the keys in ``result``, like ``key_order``.
+RESULT_ORDER: Final = "result_order"
 #: Which strings in ``payload`` are safe HTML, as from ``format_html()``.
 SAFE_TEXT: Final = "safe_text"
 #: Which strings in the ``result`` of a ``django.tasks`` task are safe HTML.

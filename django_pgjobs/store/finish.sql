@@ -155,7 +155,7 @@ INSERT INTO jobs_completed (
 SELECT %(id)s::bigint, %(job_name)s::text, %(queue)s::text, %(tenant_id)s::bigint,
     %(priority)s::smallint, %(payload)s::jsonb || coalesce(%(cleaned)s::jsonb -> 'payload', '{}'),
     %(payload_version)s::smallint, %(max_attempts)s::integer,
-    %(idempotency_key)s::text, %(meta)s::jsonb || coalesce(%(cleaned)s::jsonb -> 'meta', '{}'),
+    %(idempotency_key)s::text, coalesce(%(meta)s::jsonb || (%(cleaned)s::jsonb -> 'meta'), %(meta)s::jsonb, %(cleaned)s::jsonb -> 'meta'),
     %(worker_id)s::text, began_at, began_at, began_at, began_at,
     'completed', 1, 1, nextval('jobs_fence') << 16, 0, clock_timestamp(), %(result)s::jsonb, %(log)s::text
 FROM (SELECT %(began_at)s::timestamptz AS began_at) AS given

@@ -52,6 +52,12 @@ def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, date
     return {"since": since, "until": until, "recent": now - CLOCK_SKEW}
 
 
+def read_result_orders(connection: Executor, ids: Sequence[JobId]) -> dict[JobId, str]:
+    """Return the order of the keys in these jobs' results, where jsonb has changed it."""
+    rows = run(connection, "partitions/read_result_orders", {"ids": list(ids)})
+    return {job_id: order for job_id, order in rows}  # noqa: C416
+
+
 def read_first_end(connection: Executor, ids: Sequence[JobId]) -> datetime | None:
     """Return when the first of some jobs finished, or None if none is in the history."""
     params = {"ids": list(ids)}

@@ -25,6 +25,17 @@ SELECT min(ended.completed_at) AS since
 FROM @finished_jobs(%(ids)s::bigint[]) AS ended
 
 
+-- partitions/read_result_orders: read the order of the keys in some jobs' results.
+--
+-- ids  bigint[]
+--
+-- Returns `id` and `result_order` of each finished job whose order differs from that of jsonb.
+-- Index   jobs_completed_pkey
+SELECT job.id, job.meta ->> 'result_order' AS result_order
+FROM @finished_rows(%(ids)s::bigint[]) AS job
+WHERE job.meta ->> 'result_order' IS NOT NULL
+
+
 -- partitions/count_attempts_between: count the recorded attempts of some jobs in a period.
 --
 -- ids    bigint[]

@@ -24,7 +24,7 @@ from ..definitions.registry import registry
 from ..exceptions import AttemptError, InvalidPayload, LeaseLost, StorageUnavailable, UnknownJob
 from ..handler.context import JobContext, has_seen_stop
 from ..handler.errors import WORKER_FRAME_PATHS
-from ..handler.results import read_result
+from ..handler.results import read_result, stored_result
 from ..handler.steps.journal import Journal, JournalHook
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
@@ -80,7 +80,7 @@ class JobRun:
     @property
     def result(self) -> Any:
         """The handler's return value, as it was stored."""
-        return read_result(self.id, getattr(self.job, "result", None), self.name)
+        return read_result(self.id, stored_result(self.job), self.name)
 
     @property
     def output(self) -> str:

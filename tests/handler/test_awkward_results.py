@@ -66,6 +66,37 @@ def test_handles_parents_and_waits_get_the_result(returning, declare, kind):
     assert [reader.result == value for reader in (first, get_job(first.id), *seen)] == [True] * 5
 
 
+RANKING = {"Middlemarch": 90, "Emma": [{"sold": 3, "id": 1}], "Kim": ({"b": 1, "a": 2},)}
+
+
+@pytest.mark.usefixtures("storage")
+@pytest.mark.parametrize("atomic", [False, True])
+def test_every_reader_gets_the_keys_in_their_order(returning, declare, atomic):
+    group = enqueue_batch([returning(Any, RANKING, atomic=atomic).prepare()])
+    seen = []
+
+    @declare
+    def merge(context: JobContext):
+        seen.extend(context.parents)
+        seen.append(context.wait_for_job("job", seen[0].id))
+        seen.extend(context.wait_for_batch("batch", group.id))
+
+    merge.using(after=[group]).enqueue()
+    first, _merge = run_jobs()
+
+    readers = (first, get_job(first.id), *seen)
+    assert [repr(reader.result) for reader in readers] == [repr(RANKING)] * 5
+
+
+def test_the_column_keeps_the_plain_result_and_meta_only_an_order_that_differs(returning):
+    in_order = finished(returning(Any, {"id": 1, "name": "{"}))
+    ranked = finished(returning(Any, {"Middlemarch": 90, "Emma": 3}))
+
+    assert CompletedJob.objects.get(pk=in_order.id).meta is None
+    assert CompletedJob.objects.get(result__Emma=3).meta == {"result_order": "1,0"}
+    assert list(ranked.result) == ["Middlemarch", "Emma"]
+
+
 @pytest.mark.usefixtures("storage")
 @pytest.mark.parametrize("kind", ["NUL", "text", "typed"])
 def test_operators_see_a_result_with_nul(returning, admin_client, kind):

@@ -139,6 +139,23 @@ def test_a_tasks_return_value_stays_safe_and_is_stored_plain(request, is_encrypt
     assert is_encrypted or CompletedJob.objects.get(pk=alone.id).result == PLAIN
 
 
+@task
+def rank():
+    return {"longest": SAFE, "z": PLAIN}
+
+
+def test_a_result_keeps_both_its_order_and_its_safe_text(declare):
+    job = declare(name="tests.rank")(rank.func).enqueue()
+    result = rank.enqueue()
+    run_jobs()
+
+    for read in (job.result, rank.get_result(result.id).return_value):
+        assert [(key, type(text)) for key, text in read.items()] == [
+            ("longest", type(SAFE)),
+            ("z", str),
+        ]
+
+
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_text_beside_an_object_stays_safe(declare, seen, request, is_encrypted):
     if is_encrypted:

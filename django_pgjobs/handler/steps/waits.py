@@ -11,10 +11,12 @@ result. A *topic* is a message name that ``receive(on=…)`` listens to.
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime, timedelta
+from functools import partial
 from typing import Any, Final, NoReturn
 
 from django.db import OperationalError, connections, transaction
@@ -44,7 +46,7 @@ from ...utils.parsing import (
     parse_id,
     short_repr,
 )
-from ..results import decode_parent
+from ..results import decode_parent, with_key_orders
 from .journal import MAX_BYTES, Journal
 from .records import Records
 from .values import name_problem
@@ -285,7 +287,24 @@ def _read_outcomes(records: Records, step: Step, awaited_id: int) -> tuple[str |
         _refuse(step, f"a result was erased, purged, or is past its retention. {_ENQUEUE_AGAIN}")
     if awaited.size > MAX_OUTCOME_BYTES:
         _refuse(step, f"its results take more than {MAX_OUTCOME_BYTES} bytes")
-    return alias, awaited.outcomes
+    return alias, records.persist(partial(_with_key_orders, awaited.outcomes, alias))
+
+
+def _with_key_orders(text: str | None, alias: str) -> str | None:
+    """Restore the order of the results' keys in encoded outcomes, if there are any."""
+    if text is None:
+        return None
+    outcomes = json.loads(text)
+    stored = {job_id: result for job_id, _name, _status, result, _error in outcomes}
+    results = with_key_orders(stored, alias)
+    if all(results[job_id] is result for job_id, result in stored.items()):
+        return text
+    return encode(
+        [
+            [job_id, name, status, results[job_id], error]
+            for job_id, name, status, _result, error in outcomes
+        ]
+    )
 
 
 def _refuse(step: Step, reason: str) -> NoReturn:

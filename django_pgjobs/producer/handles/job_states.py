@@ -26,6 +26,7 @@ from django.db.models import QuerySet
 from django.db.models.fields.json import KT
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
+from ...arguments.dict_order import restore_order
 from ...arguments.payloads import not_stored_reason
 from ...conf import get_settings
 from ...exceptions import ResultNotStored
@@ -37,7 +38,7 @@ from ...handler.results import (
     rebuild_result_or_misfit,
 )
 from ...handler.typed_results import is_typed
-from ...schema.job_meta import TENANT_KEY
+from ...schema.job_meta import RESULT_ORDER, TENANT_KEY
 from ...shards import ask_for_many
 from ...states import FINAL, JobStatus
 from ...store.failures import noting_failure
@@ -134,6 +135,8 @@ def _job_querysets(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
         if model._meta.db_table in tables_with_meta:
             # A tenant that is a UUID or a string is stored as a hash. Its key is in the meta.
             queryset = queryset.annotate(tenant_key=KT(f"meta__{TENANT_KEY}"))
+            if has_details and model is CompletedJob:
+                queryset = queryset.annotate(result_order=KT(f"meta__{RESULT_ORDER}"))
         querysets[model] = queryset
     return querysets
 
@@ -152,7 +155,7 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     if not has_details:
         return state
     # Only a CompletedJob has a result, and only an ActiveJob has progress.
-    stored = getattr(job, "result", None)
+    stored = restore_order(getattr(job, "result", None), getattr(job, "result_order", None))
     progress = decode_progress(getattr(job, "progress", None))
     state = replace(state, has_details=True, progress=progress, error=error)
     # Decode the result now, unless that fails or it is typed, which means that it has objects to

@@ -8,7 +8,7 @@
 CASE
     WHEN @cleaned -> 'meta' IS NULL THEN @job.meta
     WHEN @owes_arguments(@job) THEN @job.meta
-    ELSE @job.meta || (@cleaned -> 'meta')
+    ELSE coalesce(@job.meta, '{}') || (@cleaned -> 'meta')
 END AS meta,
 CASE
     WHEN @cleaned -> 'payload' IS NULL THEN @job.payload

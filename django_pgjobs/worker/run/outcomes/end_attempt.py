@@ -26,6 +26,7 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
+from ....arguments.dict_order import describe_result_order
 from ....arguments.payloads import encode, encode_not_stored
 from ....definitions.django_tasks import DjangoTaskDefinition
 from ....definitions.pools import CHILD_POOLS
@@ -41,7 +42,7 @@ from ....handler.encryption import RESULT
 from ....handler.errors import error_message_text
 from ....handler.typed_results import encode_returned, encode_task_result
 from ....outcomes import Retry
-from ....schema.job_meta import SAFE_RESULT
+from ....schema.job_meta import RESULT_ORDER, SAFE_RESULT
 from ....states import FAILURES, Outcome
 from ....store.finish import AttemptOutcome, Success, UnsuccessfulEnding
 from ...attempts import Attempt, Phase
@@ -152,6 +153,8 @@ def build_success(attempt: Attempt, result: Any) -> Success:
             if encrypts_values(attempt.context):
                 # Encrypt the result.
                 text = RESULT.dumps(job.id, json.loads(text))
+            elif order := describe_result_order(text):
+                _add_to_meta(outcome, RESULT_ORDER, order)
             outcome.result = text
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
@@ -171,10 +174,14 @@ def _encode_result(attempt: Attempt, result: Any, outcome: Success) -> str:
         return encode_returned(definition.function if definition else None, result)
     text, positions = encode_task_result(result)
     if positions:
-        entries = json.loads(outcome.cleaned_arguments or "{}")
-        entries.setdefault("meta", {})[SAFE_RESULT] = positions
-        outcome.cleaned_arguments = encode(entries)
+        _add_to_meta(outcome, SAFE_RESULT, positions)
     return text
+
+
+def _add_to_meta(outcome: Success, name: str, value: object) -> None:
+    entries = json.loads(outcome.cleaned_arguments or "{}")
+    entries.setdefault("meta", {})[name] = value
+    outcome.cleaned_arguments = encode(entries)
 
 
 def _has_run_to_end(attempt: Attempt) -> bool:
