@@ -114,6 +114,7 @@ def search_output(
     patterns: Iterable[str] = (),
     *,
     separators: str = "",
+    characters: str = "",
     cores: Iterable[str] = (),
 ) -> list[int]:
     """Return the jobs whose output has one of the texts, patterns or cores."""
@@ -122,6 +123,7 @@ def search_output(
         "texts": [*texts],
         "patterns": [*patterns],
         "separators": separators,
+        "characters": characters,
         "cores": [*cores],
     }
     return fetch_values(connection, "output/search_output", params)

@@ -100,6 +100,7 @@ ORDER BY job.reader, found.claim, found.number
 -- texts       text[]
 -- patterns    text[]    regular expressions, for letters that upper() leaves alone in the C locale
 -- separators  text      a regular expression
+-- characters  text      more separators, of one character each
 -- cores       text[]    ILIKE patterns for the output without those separators
 --
 -- The text may be split between rows, so the rows are joined first. Sorting by section also rejoins the text
@@ -118,4 +119,4 @@ FROM (
 ) AS whole
 WHERE EXISTS (SELECT FROM unnest(%(texts)s::text[]) AS wanted WHERE strpos(whole.text, upper(wanted)) > 0)
     OR whole.text ~* ANY (%(patterns)s::text[])
-    OR regexp_replace(whole.text, %(separators)s::text, '', 'gi') ILIKE ANY (%(cores)s::text[])
+    OR translate(regexp_replace(whole.text, %(separators)s::text, '', 'gi'), %(characters)s::text, '') ILIKE ANY (%(cores)s::text[])

@@ -67,7 +67,7 @@ from .encrypted_values import (
     read_typed_results,
 )
 from .field_search import Verdict
-from .name_marks import SEPARATORS
+from .name_marks import PLAIN_SEPARATORS, RARE_SEPARATORS
 from .paging import page_keys, page_window
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
@@ -351,7 +351,8 @@ class Search:
             _ids(jobs),
             longest_words,
             self.texts.non_ascii_patterns,
-            separators=SEPARATORS,
+            separators=RARE_SEPARATORS,
+            characters=PLAIN_SEPARATORS,
             cores=self.texts.core_patterns,
         ):
             # Only an encrypted piece has a ``plain_length``.
@@ -472,7 +473,9 @@ class _HasCore(Func):
     arg_joiner = " ILIKE ANY ("
 
     def __init__(self, text: F, patterns: list[str]) -> None:
-        bare = Func(text, Value(SEPARATORS), Value(""), Value("gi"), function="regexp_replace")
+        empty = Value("")
+        plain = Func(text, Value(RARE_SEPARATORS), empty, Value("gi"), function="regexp_replace")
+        bare = Func(plain, Value(PLAIN_SEPARATORS), empty, function="translate")
         super().__init__(bare, Value(patterns), output_field=models.BooleanField())
 
 

@@ -34,11 +34,11 @@ _TO_PLAIN: Final = {ord(variant): mark for mark in _VARIANTS for variant in _VAR
 _INNER_MARK: Final = re.compile(r"(?<=.)(['\- ])(?=.)", re.S)
 
 
-def _mark_pattern(mark: str) -> str:
+def _mark_pattern(mark: str, *, with_plain: bool = True) -> str:
     """Return a pattern for a mark and its variants, also as JSON escapes."""
     escapes = [f"u{ord(variant):04x}" for variant in _VARIANTS[mark]]
-    characters = "".join(f"\\{escape}" for escape in escapes)
-    return rf"(?:[{characters}{mark}]|\\{{1,4}}(?:{'|'.join(escapes)})|{_OTHER_ESCAPES[mark]})"
+    characters = "".join(f"\\{escape}" for escape in escapes) + (mark if with_plain else "")
+    return rf"(?:[{characters}]|\\{{1,4}}(?:{'|'.join(escapes)})|{_OTHER_ESCAPES[mark]})"
 
 
 _PATTERNS: Final = {
@@ -50,14 +50,19 @@ _PATTERNS: Final = {
 #: Any mark, tab or line break.
 _ANY_MARK: Final = rf"(?:{'|'.join(map(_mark_pattern, _VARIANTS))}|[\t\r\n]|\\{{1,4}}[trn])"
 
-#: A separator other than a period, also as a URL escapes it.
-_SEPARATOR: Final = rf"{_ANY_MARK}|[+_/()]|%(?:25)?2[07-9bdf]|%c2%(?:a0|b4)|%e2%80%9[0-489]"
+#: The common separators. PostgreSQL removes them much faster with translate() than by a pattern.
+PLAIN_SEPARATORS: Final = ".'- \t\r\n+_/()"
 
-#: Matches, ignoring case, what ``without_separators`` removes.
-SEPARATORS: Final = rf"(?:{_SEPARATOR}|\.)+"
+#: Matches, ignoring case, all others: the variants of marks, and escapes as in JSON or a URL.
+RARE_SEPARATORS: Final = (
+    "|".join(_mark_pattern(mark, with_plain=False) for mark in _VARIANTS)
+    + r"|\\{1,4}[trn]|%(?:25)?2[07-9bdf]|%c2%(?:a0|b4)|%e2%80%9[0-489]"
+)
+
+_SEPARATOR: Final = f"(?:{RARE_SEPARATORS}|[{re.escape(PLAIN_SEPARATORS)}])"
 
 #: Any separators or none, but not the period that ends a sentence. Only Python reads this.
-_GAP: Final = rf"(?:{_SEPARATOR}|\.(?!(?<=[^\W\d]{{2}}\.)\s))*+"
+_GAP: Final = rf"(?:(?!(?<=[^\W\d]{{2}})\.\s){_SEPARATOR})*+"
 
 #: With other separators, a shorter number means something else, as 10.42 and 1042 do.
 _SHORTEST_NUMBER: Final = 7
@@ -94,7 +99,7 @@ def same_marks_pattern(plain: str, word_pattern: Callable[[str], str]) -> str:
 
 def without_separators(text: str) -> str:
     """Return "2025550143" for "(202) 555-0143", and "AnnONeil" for "Ann O'Neil"."""
-    return re.sub(SEPARATORS, "", text, flags=re.I)
+    return re.sub(_SEPARATOR, "", text, flags=re.I)
 
 
 def find_core(plain: str) -> str:
