@@ -21,7 +21,7 @@ FILE = re.compile(r"(?<![\w/.*>}-])\w[\w/.-]*\.(?:py|sql|md|toml)\b(?!\.\w)")
 
 #: Only packages whose names aren't also those of a library or a common variable.
 MODULE = re.compile(
-    r"(?<![\w/.])(?:administration|definitions|observability|producer|store)(?:\.\w+)+"
+    r"(?<![\w/.])(?:definitions|producer|store)(?:\.\w+)+"
 )
 
 #: The files of a user's project, and the name of a tool.

@@ -245,7 +245,7 @@ def test_the_docs_and_the_example_import_only_public_names():
 
 
 def test_the_docs_name_no_internal_module():
-    layers = "administration|definitions|observability|producer|store"
+    layers = "arguments|cron|definitions|handler|producer|store|utils"
     internal = re.compile(rf"django_pgjobs\.(?:{layers})\b[\w.]*")
     pages = [*PAGES, README]
 
