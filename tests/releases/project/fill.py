@@ -10,6 +10,7 @@ import os
 import subprocess
 import sys
 from datetime import timedelta
+from importlib import import_module
 from threading import Event
 from time import monotonic
 
@@ -50,17 +51,25 @@ def work_until(condition, *options):
             worker.kill()
 
 
+def import_actions():
+    """Return the private package of operator actions, wherever this release has it."""
+    try:
+        return import_module("django_pgjobs.operations.actions")
+    except ModuleNotFoundError:
+        return import_module("django_pgjobs.administration.operations")
+
+
 def configure():
     from django.contrib.auth.models import Permission, User
     from payroll import jobs
 
-    from django_pgjobs.administration import operations
     from django_pgjobs.models import QueueConfig, TenantConfig
 
+    operations = import_actions()
     if jobs.VERSION < (0, 14):
         from django_pgjobs.administration import schedules
     else:
-        from django_pgjobs.administration.operations import schedules
+        schedules = import_module(".schedules", operations.__name__)
 
     operator = User.objects.create(username="operator", is_staff=True)
     operator.user_permissions.set(
@@ -89,8 +98,7 @@ def configure():
 def fill_format_1():
     from payroll.jobs import DETAILS, LATER, declare, pay, transfer
 
-    from django_pgjobs.administration import operations
-
+    operations = import_actions()
     enqueue(pay, "completed", arguments={"details": DETAILS}, tenant=7, tags=["january"])
     enqueue(pay, "old")
     enqueue(pay, "dead", "fail", max_attempts=1)
