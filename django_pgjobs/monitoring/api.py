@@ -87,7 +87,7 @@ def register_prometheus(registry: CollectorRegistry | None = None) -> None:
     """
     from prometheus_client import REGISTRY  # noqa: PLC0415
 
-    from .metrics import register  # noqa: PLC0415
+    from .prometheus import register  # noqa: PLC0415
 
     register(REGISTRY if registry is None else registry)
 

@@ -47,10 +47,10 @@ from .jobs.redrives import advise_redrive, find_failed_parent
 from .jobs.repairs import describe_unreached
 from .jobs.restarts import describe_predecessor, warn_of_restart
 from .jobs.steps import explain_wait, find_failed_step, find_wait
-from .reasons import Obstacle
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, format_job_count
 from .tenant_keys import tenant_labels_for_jobs
+from .wait_reasons import Obstacle
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10

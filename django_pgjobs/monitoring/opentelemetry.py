@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 from typing import Final
 
-from .samples import METRICS, Histogram, MetricType, Sample, label_names, read_samples
+from .metrics import METRICS, Histogram, MetricType, Sample, label_names, read_samples
 
 try:
     from opentelemetry.metrics import CallbackOptions, MeterProvider, Observation, get_meter

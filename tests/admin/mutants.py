@@ -498,7 +498,7 @@ MUTANTS = {
         "monitoring/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
     ),
     "a pause's details for a user of one tenant": Mutant(
-        "monitoring/reasons.py",
+        "monitoring/wait_reasons.py",
         "self.facts(is_limited=is_limited)",
         "self.facts()",
         "monitoring/test_reasons.py"

@@ -20,9 +20,7 @@ CHECKED = ("django_pgjobs", "tests", "tools", "benchmarks")
 FILE = re.compile(r"(?<![\w/.*>}-])\w[\w/.-]*\.(?:py|sql|md|toml)\b(?!\.\w)")
 
 #: Only packages whose names aren't also those of a library or a common variable.
-MODULE = re.compile(
-    r"(?<![\w/.])(?:definitions|producer|store)(?:\.\w+)+"
-)
+MODULE = re.compile(r"(?<![\w/.])(?:definitions|producer|store)(?:\.\w+)+")
 
 #: The files of a user's project, and the name of a tool.
 NOT_OURS = {"manage.py", "asgi.py", "wsgi.py", "coverage.py"}

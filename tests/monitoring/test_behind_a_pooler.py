@@ -11,7 +11,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.monitoring.alerts.watcher import Watcher
-from django_pgjobs.monitoring.samples import UP, read_samples
+from django_pgjobs.monitoring.metrics import UP, read_samples
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.server import read_only

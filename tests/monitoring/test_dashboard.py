@@ -10,7 +10,7 @@ from math import inf
 import pytest
 from prometheus_client.utils import floatToGoString
 
-from django_pgjobs.monitoring.samples import METRICS
+from django_pgjobs.monitoring.metrics import METRICS
 from tests.docs.blocks import DOCS
 from tests.programs import require_program
 

@@ -21,9 +21,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry as definitions
-from django_pgjobs.monitoring.metrics import register
+from django_pgjobs.monitoring.metrics import METRICS, MetricType
 from django_pgjobs.monitoring.opentelemetry import register as register_opentelemetry
-from django_pgjobs.monitoring.samples import METRICS, MetricType
+from django_pgjobs.monitoring.prometheus import register
 from django_pgjobs.operations import actions
 from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
@@ -336,7 +336,7 @@ def test_the_alerts_fire_when_they_should():
 def test_the_import_error_names_the_missing_extra():
     code = (
         "import sys; sys.modules['prometheus_client'] = None; import django; django.setup(); "
-        "import django_pgjobs.monitoring.metrics"
+        "import django_pgjobs.monitoring.prometheus"
     )
 
     ended = subprocess.run(

@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.commands import schedule_command
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.monitoring import read_wanted_slots, scaling
-from django_pgjobs.monitoring.samples import read_samples
+from django_pgjobs.monitoring.metrics import read_samples
 from django_pgjobs.store.monitoring.queues import QueueState
 from django_pgjobs.store.monitoring.statistics import QueueHistory, Statistic, add_statistics
 from tests import factories

@@ -12,7 +12,7 @@ from django.urls import reverse
 from django_pgjobs import signals
 from django_pgjobs.handler import faults
 from django_pgjobs.models import Breaker, CompletedJob
-from django_pgjobs.monitoring.samples import samples_of_statistics
+from django_pgjobs.monitoring.metrics import samples_of_statistics
 from django_pgjobs.monitoring.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target

@@ -19,7 +19,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, ShardUnavailable
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import AuditEntry, CronSchedule, QueueConfig, TenantConfig
-from django_pgjobs.monitoring.metrics import register
+from django_pgjobs.monitoring.prometheus import register
 from django_pgjobs.operations.actions import cancel, cancel_matching, pause
 from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.operations.actions.schedules import put_schedule

@@ -17,7 +17,7 @@ from ...models.steps import JobStep
 from ...models.workers import is_unresponsive
 from ...monitoring.jobs.obstacles import attempts_of
 from ...monitoring.jobs.steps import find_step_retries, find_waits
-from ...monitoring.reasons import read_reasons
+from ...monitoring.wait_reasons import read_reasons
 from ...states import FAILURES, JobStatus
 from ...store.monitoring.jobs import UsualTime, read_usual_times
 

@@ -19,11 +19,11 @@ from django.http import HttpRequest
 from django.utils import timezone
 
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
-from ...monitoring.reasons import Obstacle, Reason
 from ...monitoring.status.causes import MORE
 from ...monitoring.status.health import DEAD_WITHIN
 from ...monitoring.status.problems import Problem, Subject
 from ...monitoring.status.remedies import Action, Remedy
+from ...monitoring.wait_reasons import Obstacle, Reason
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...operations.actions import CANCEL_JOB, MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB

@@ -19,10 +19,10 @@ from django.http import HttpRequest
 from ...conf import PgJobsSettings
 from ...definitions.gates.keys import shared_key, split_key
 from ...monitoring.durations import duration
-from ...monitoring.reasons import Pause
 from ...monitoring.status.health import HealthData, read_health_data
 from ...monitoring.status.lateness import MAX_GATES_PER_KIND, is_late
 from ...monitoring.status.problems import COUNT_AT_MOST, Kind, Problem, format_job_count
+from ...monitoring.wait_reasons import Pause
 from ...operations.access.actors import display_actor_name, has_permission
 from ...operations.actions.limits import CHANGE_LIMIT
 from ...operations.actions.tenant_caps import CHANGE_TENANT

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from django.http import HttpRequest
 
 from ...models import ActiveJob, BulkAct
-from ...monitoring.reasons import Pause, explain_pause, read_reasons
+from ...monitoring.wait_reasons import Pause, explain_pause, read_reasons
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from .fixes import remedy_button

@@ -37,8 +37,8 @@ from ...store.monitoring.gates import (
 from ...store.monitoring.stuck import LimitRule, list_blockers, list_limit_rules
 from ...utils.translation import gettext as _
 from ..durations import duration, local_time
-from ..reasons import explain_limit_pause
 from ..status.problems import COUNT_AT_MOST, count_jobs
+from ..wait_reasons import explain_limit_pause
 from .restarts import explain_wait_for_hook
 
 _TOO_MANY_FAILURES: Final = re.compile(

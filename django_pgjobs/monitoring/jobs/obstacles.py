@@ -35,10 +35,10 @@ from ...store.monitoring.server import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
-from ..reasons import Obstacle, Reason, read_reasons
 from ..status.job_problems import advice_on_refusal
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST, count_jobs
+from ..wait_reasons import Obstacle, Reason, read_reasons
 from .holds import explain_breaker, rounded_duration
 
 #: How many job names are listed for busy workers.

@@ -18,7 +18,7 @@ from ...store.monitoring.occupancy import SlotHolder, count_late_emails, list_sl
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
 from ...store.monitoring.stuck import LongRun
 from ...utils.translation import gettext as _
-from ..reasons import Obstacle, explain_cap
+from ..wait_reasons import Obstacle, explain_cap
 from .lateness import ROWS_AT_MOST
 from .problems import COUNT_AT_MOST, tenant_label
 from .remedies import Action, Remedy, remedy

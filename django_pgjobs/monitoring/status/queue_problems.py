@@ -17,7 +17,7 @@ from ...utils.parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration
-from ..reasons import Obstacle, Reason, explain_pause
+from ..wait_reasons import Obstacle, Reason, explain_pause
 from .late_queues import Occupancy, explain_wait
 from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
 from .remedies import Action, Remedy, remedy

@@ -39,7 +39,7 @@ from ..database.server_checks import STALE_AFTER, check_locks, check_server
 from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import translate_breaker_reason
-from ..reasons import Obstacle, Reason
+from ..wait_reasons import Obstacle, Reason
 from .job_problems import describe_release, error_name
 from .lateness import Backlog
 from .problems import (

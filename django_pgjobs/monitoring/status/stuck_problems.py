@@ -22,7 +22,7 @@ from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
-from ..reasons import explain_cap, explain_limit_pause, explain_pause
+from ..wait_reasons import explain_cap, explain_limit_pause, explain_pause
 from .job_problems import describe_release, error_name, format_status_option, renamed_job_advice
 from .problems import (
     Kind,

@@ -11,7 +11,7 @@ from django.db import connection as django_connection
 from django_pgjobs.checks import check_statement_timeout
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
-from django_pgjobs.monitoring.samples import read_samples_from, samples_of_database
+from django_pgjobs.monitoring.metrics import read_samples_from, samples_of_database
 from django_pgjobs.store.maintenance.database_state import read_database_state
 from tests.monitoring.findings import HEALTHY, findings_of
 

@@ -13,7 +13,7 @@ from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.handler.errors import NEEDS_NEWER_CODE, fingerprint_error
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.monitoring.samples import read_samples_from
+from django_pgjobs.monitoring.metrics import read_samples_from
 from django_pgjobs.monitoring.status import lateness
 from django_pgjobs.monitoring.status.causes import fold_symptoms
 from django_pgjobs.monitoring.status.health import read_problems_of_tenants

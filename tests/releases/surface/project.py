@@ -66,7 +66,7 @@ def _pages():
 
 
 def _metrics():
-    for family in resolve_name(f"{PACKAGE}.monitoring.metrics.HealthCollector")().describe():
+    for family in resolve_name(f"{PACKAGE}.monitoring.prometheus.HealthCollector")().describe():
         name = f"{family.name}_total" if family.type == "counter" else family.name
         yield f"metric {name} {family.type}"
         yield from (f"metric {name} label {label}" for label in family._labelnames)

@@ -9,7 +9,7 @@ from django.urls import reverse
 
 from django_pgjobs import monitoring
 from django_pgjobs.maintenance.stager import Stager
-from django_pgjobs.monitoring.samples import read_samples
+from django_pgjobs.monitoring.metrics import read_samples
 from django_pgjobs.worker.claim.poller import Poller
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from tests.monitoring.backlogs import add_worker

@@ -8,7 +8,7 @@ from django_pgjobs import operations
 from django_pgjobs.models import JobWorker, Limit
 from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.monitoring.diagnosis import diagnose_row
-from django_pgjobs.monitoring.reasons import read_reasons
+from django_pgjobs.monitoring.wait_reasons import read_reasons
 from tests import factories
 from tests.admin.conftest import url
 from tests.monitoring.backlogs import SECOND, ago, blocked, running_for, site
