@@ -283,7 +283,7 @@ class ShardUnavailable(PgJobsError):
 
 
 class OperationError(PgJobsError):
-    """An operation was rejected. Nothing was changed."""
+    """An operation was rejected and changed nothing, or a cancellation left out locked jobs."""
 
 
 class JobNotFound(OperationError):

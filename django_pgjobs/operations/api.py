@@ -19,6 +19,7 @@ from ..handler.inspections import Inspection
 from ..models import ActiveJob, CompletedJob, CronSchedule
 from ..producer.handles.enqueued import Batch, EnqueuedJob
 from ..shards import ask_each
+from ..states import JobStatus
 from ..utils.parsing import Duration
 from ..utils.parsing.tenants import Tenant
 from . import actions, bulk
@@ -48,7 +49,7 @@ from .actions import (
     tenant_offboarding,
     workers,
 )
-from .actions.cancellations import cancel_with_children
+from .actions.cancellations import cancel_with_children, raise_if_locked
 from .actions.erasure import ERASE_JOB, Erasure, Person
 from .actions.moves import JobMove
 from .actions.priorities import Prioritization
@@ -149,11 +150,22 @@ def cancel(
     """Cancel unfinished jobs, or a batch as a whole. Running jobs are asked to stop.
 
     With ``children``, also cancel the jobs that these workflows have enqueued.
+
+    Raises:
+        OperationError: another transaction keeps a job locked. The other jobs are cancelled.
     """
+    # A child, or a batch's waiting member, is cancelled before it starts even if it is locked now.
     if isinstance(jobs, Batch):
-        return batches.cancel_batch(user, read_id(jobs.id), reason=reason, children=children)
-    action = cancel_with_children if children else actions.cancel
-    return action(user, read_ids(jobs), reason=reason)
+        batch_id = read_id(jobs.id)
+        result = batches.cancel_batch(user, batch_id, reason=reason, children=children)
+        required = ActiveJob.objects.filter(batch_id=batch_id, status=JobStatus.RUNNING)
+    else:
+        ids = read_ids(jobs)
+        action = cancel_with_children if children else actions.cancel
+        result = action(user, ids, reason=reason)
+        required = ActiveJob.objects.filter(pk__in=set(ids).intersection(result.skipped))
+    raise_if_locked(user, result.skipped, required)
+    return result
 
 
 def force_stop(
@@ -305,8 +317,14 @@ def count_matching(matching: Filter, *, user: Actor = None) -> int:
 def cancel_matching(
     matching: UnfinishedFilter, *, reason: str = "", user: Actor = None
 ) -> Cancellation:
-    """Cancel the jobs that match now. Outside a transaction, each batch commits separately."""
-    return actions.cancel_matching(user, check_filter(matching, UnfinishedFilter), reason=reason)
+    """Cancel the jobs that match now. Outside a transaction, each batch commits separately.
+
+    Raises:
+        OperationError: another transaction keeps a job locked. The other jobs are cancelled.
+    """
+    result = actions.cancel_matching(user, check_filter(matching, UnfinishedFilter), reason=reason)
+    raise_if_locked(user, result.skipped, ActiveJob.objects.all())
+    return result
 
 
 def redrive_matching(

@@ -22,11 +22,16 @@ from secrets import token_urlsafe
 from typing import Final
 
 from django.db import transaction
+from django.db.models import QuerySet
 
 from ... import signals
 from ...conf import get_connection
+from ...definitions.registry import registry
+from ...exceptions import OperationError
 from ...handler.context import rerun_state, running_job
+from ...models import ActiveJob
 from ...producer.gates.unblocking import cancel_superseded, lock_children
+from ...schema.gate_names import SUPERSEDED
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled
@@ -38,7 +43,7 @@ from ...store.keys import find_next_runs, unlink_next_runs
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
-from ..access.tenants import tenant_scope
+from ..access.tenants import filter_by_tenants, tenant_scope
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from .reasons import as_reason, format_attribution
@@ -69,7 +74,7 @@ class Cancellation(Result):
     Attributes:
         cancelled: jobs that are now cancelled.
         requested: running jobs that were asked to stop.
-        skipped: jobs that had finished, don't exist, or were locked on every try.
+        skipped: jobs that had finished or don't exist, and locked jobs that raise no error.
     """
 
     cancelled: list[JobId]
@@ -130,6 +135,39 @@ def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:
         job_id: _REDRIVE_TIMEOUT if is_redriving else LOCK_TIMEOUT
         for job_id, is_redriving in contended.items()
     }
+
+
+def raise_if_locked(actor: Actor, skipped: list[JobId], among: QuerySet[ActiveJob]) -> None:
+    """Raise OperationError if a cancellation has skipped some of these jobs, which can still run.
+
+    This is for the public functions. The admin and the commands show the skipped jobs instead.
+    """
+    if skipped and (locked := _find_locked(actor, skipped, among)):
+        ids = ", ".join(f"#{job_id}" for job_id in sorted(locked))
+        raise OperationError(
+            f"These jobs were not cancelled, because another transaction has locked them: {ids}. "
+            "Try again when it has ended."
+        )
+
+
+@on_shards_of_jobs
+def _find_locked(actor: Actor, skipped: list[JobId], among: QuerySet[ActiveJob]) -> list[JobId]:
+    jobs = filter_by_tenants(among, tenant_scope(actor)).filter(pk__in=skipped)
+    rows = jobs.exclude(held_by=SUPERSEDED).values_list("pk", "job_name", "status")
+    return [
+        JobId(job_id)
+        for job_id, name, status in rows
+        if status != JobStatus.RUNNING or not _may_hold_own_lock(job_id, name)
+    ]
+
+
+def _may_hold_own_lock(job_id: int, name: str) -> bool:
+    """Return whether a running job is the caller, or has a transaction of its own."""
+    caller = running_job()
+    if caller is not None and caller.id == job_id:
+        return True
+    definition = registry.find(name)
+    return definition is not None and definition.atomic
 
 
 def send_cancelled(ids: list[JobId]) -> None:

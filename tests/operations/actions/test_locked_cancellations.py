@@ -1,16 +1,22 @@
-"""A cancellation that meets the row lock of a claim or a heartbeat."""
+"""A cancellation that meets the row lock of a claim, a heartbeat or a slow request."""
 
 from __future__ import annotations
 
 import pytest
+from asgiref.sync import async_to_sync
 from django.db import connection as django_connection
+from django.db import transaction
 
-from django_pgjobs import operations
+from django_pgjobs import Batch, JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.models import ActiveJob
-from django_pgjobs.operations.actions import force_stops
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations import UnfinishedFilter, actions
+from django_pgjobs.operations.access.system_actors import SystemActor
+from django_pgjobs.operations.actions import cancellations, force_stops
 from django_pgjobs.store.monitoring.jobs import job_query_comment
+from django_pgjobs.testing import run_jobs
 from tests import factories
+from tests.app.jobs import noop
 from tests.store import calls
 
 
@@ -29,6 +35,123 @@ def test_it_outlasts_a_brief_lock(connection, make):
         done = operations.cancel(job.pk)
 
     assert done.cancelled + done.requested == [job.pk]
+
+
+@pytest.fixture
+def lock(connection, monkeypatch):
+    """Return a function that locks a job in another transaction, which nobody waits for."""
+    monkeypatch.setattr(cancellations, "LOCK_TIMEOUT", 0)
+    connection.execute("BEGIN")
+    yield lambda job: connection.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [job])
+    connection.rollback()
+
+
+class TestALastingLock:
+    @pytest.mark.parametrize(
+        "cancel",
+        [
+            operations.cancel,
+            lambda ids: operations.cancel(ids, children=True),
+            lambda ids: operations.cancel_matching(UnfinishedFilter(all=True)),
+        ],
+    )
+    def test_it_names_the_locked_jobs_and_cancels_the_others(self, lock, cancel):
+        ids = [factories.pending_job().pk, factories.running_job().pk, factories.pending_job().pk]
+        lock(ids[0])
+        lock(ids[1])
+
+        with transaction.atomic():
+            with pytest.raises(OperationError, match=rf": #{ids[0]}, #{ids[1]}\."):
+                cancel(ids)
+            assert ActiveJob.objects.count() == 2
+
+        assert CompletedJob.objects.get(status="cancelled").pk == ids[2]
+
+    def test_a_handle_raises_until_the_lock_is_gone(self, lock, connection):
+        job = noop.enqueue()
+        lock(job.id)
+
+        for cancel in (job.cancel, async_to_sync(job.acancel)):
+            with pytest.raises(OperationError, match=f"#{job.id}"):
+                cancel()
+        connection.rollback()
+
+        assert job.cancel()
+        assert not job.cancel()
+
+    def test_a_batch_raises_only_for_a_running_member(self, lock, connection):
+        batch = enqueue_batch([noop.prepare()])
+        waiting = ActiveJob.objects.get()
+        running = factories.running_job(batch_id=batch.id)
+        lock(waiting.pk)
+        lock(running.pk)
+
+        with pytest.raises(OperationError, match=rf": #{running.pk}\."):
+            Batch(batch.id).cancel()
+        connection.rollback()
+        run_jobs()
+
+        assert CompletedJob.objects.get(pk=waiting.pk).status == "cancelled"
+
+    def test_a_locked_child_is_cancelled_later(self, lock, connection, declare):
+        @declare
+        def flow(context: JobContext):
+            context.step("child", lambda: noop.using(delay=3600).enqueue().id)
+            context.receive("answer")
+
+        job = flow.enqueue()
+        run_jobs()
+        child = ActiveJob.objects.exclude(pk=job.id).get()
+        lock(child.pk)
+
+        assert operations.cancel(job, children=True).skipped == [child.pk]
+        connection.rollback()
+        operations.reschedule(child)
+        run_jobs()
+
+        assert CompletedJob.objects.get(pk=child.pk).status == "cancelled"
+
+    def test_operators_tools_and_other_tenants_see_a_skipped_job(self, lock):
+        job = factories.pending_job(tenant_id=8)
+        lock(job.pk)
+
+        assert actions.cancel(None, [job.pk]).skipped == [job.pk]
+        outsider = SystemActor(name="anna", tenants=frozenset([7]))
+        assert operations.cancel(job, user=outsider).skipped == [job.pk]
+
+    def test_the_callers_own_lock_is_no_obstacle(self, db):
+        job = noop.using(idempotency_key="key").enqueue()
+
+        with transaction.atomic():
+            noop.using(idempotency_key="key", replace=True).enqueue()
+            assert job.cancel()
+
+    def test_a_running_atomic_job_is_skipped(self, lock, declare):
+        name = declare(lambda: None, name="book", atomic=True).name
+        running = factories.running_job(job_name=name)
+        waiting = factories.pending_job(job_name=name)
+        lock(running.pk)
+        lock(waiting.pk)
+
+        assert operations.cancel(running).skipped == [running.pk]
+        with pytest.raises(OperationError):
+            operations.cancel(waiting)
+
+    def test_a_handler_that_cancels_itself_gets_false(self, lock, connection, declare):
+        answers = []
+
+        @declare
+        def give_up(context: JobContext):
+            lock(context.id)
+            try:
+                answers.append(get_job(context.id).cancel())
+            finally:
+                connection.rollback()
+
+        give_up.enqueue()
+        run_jobs()
+
+        assert answers == [False]
 
 
 @pytest.mark.parametrize("run_again", [False, True])
