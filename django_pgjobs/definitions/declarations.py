@@ -52,6 +52,7 @@ def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
         unique_by=unique_by,
         group_by=definition.group_by or None,
         key_defaults=json.dumps({argument: defaults[argument] for argument in names}),
+        tenant_by=definition.tenant_by,
     )
 
 

@@ -62,7 +62,7 @@ GRANT SELECT, INSERT, UPDATE (is_success, result), DELETE ON pgjobs_celery_chord
 GRANT SELECT, INSERT, UPDATE (size, returned, expires_at), DELETE ON pgjobs_celery_chords TO :"worker";
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"worker";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"worker";
-GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults) ON pgjobs_declarations TO :"worker";
+GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults, tenant_by) ON pgjobs_declarations TO :"worker";
 GRANT SELECT ON pgjobs_environment TO :"worker";
 GRANT INSERT ON pgjobs_gate_changes TO :"worker";
 GRANT SELECT ON pgjobs_id_ranges TO :"worker";

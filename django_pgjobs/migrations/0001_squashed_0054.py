@@ -1546,6 +1546,7 @@ STATE_OPERATIONS = [
             ("unique_by", django_pgjobs.fields.TextListField(null=True)),
             ("group_by", django_pgjobs.fields.TextListField(null=True)),
             ("key_defaults", models.JSONField()),
+            ("tenant_by", models.TextField(null=True)),
         ],
         options={
             "db_table": "pgjobs_declarations",

@@ -46,6 +46,11 @@ STATE_OPERATIONS = [
         name="cap_after_pause",
         field=models.IntegerField(editable=False, null=True, verbose_name="cap after the pause"),
     ),
+    migrations.AddField(
+        model_name="jobdeclaration",
+        name="tenant_by",
+        field=models.TextField(null=True),
+    ),
     migrations.AlterField(
         model_name="tenantconfig",
         name="max_enqueue_per_minute",

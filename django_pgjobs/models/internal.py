@@ -312,6 +312,7 @@ class JobDeclaration(InternalModel):
     unique_by = TextListField(null=True)
     group_by = TextListField(null=True)
     key_defaults = models.JSONField()
+    tenant_by = models.TextField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_declarations"

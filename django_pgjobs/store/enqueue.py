@@ -24,7 +24,7 @@ from ..schema.gate_names import DEBOUNCE, KEY
 from ..schema.job_columns import ENQUEUED, carried_columns
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .execute import Executor, JobId, execute, fetch_rows, fetch_value, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_value, open_transaction, run
 from .job_rows import WRITTEN_FIELDS
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
@@ -301,6 +301,7 @@ class Declaration:
     unique_by: Sequence[str] | None = None
     group_by: Sequence[str] | None = None
     key_defaults: str = "{}"
+    tenant_by: str | None = None
 
 
 def store_declarations(connection: Executor, declarations: Iterable[Declaration]) -> None:
@@ -309,7 +310,11 @@ def store_declarations(connection: Executor, declarations: Iterable[Declaration]
         asdict(declaration) | {"key_defaults": json.loads(declaration.key_defaults)}
         for declaration in declarations
     ]
-    execute(connection, "enqueue/store_declarations", {"declarations": json.dumps(rows)})
+    params = {"declarations": json.dumps(rows)}
+    with open_transaction(connection):
+        execute(connection, "enqueue/store_declarations", params)
+        if any(row["tenant_by"] for row in rows):
+            execute(connection, "enqueue/store_tenant_arguments", params)
 
 
 def find_declaration(connection: Executor, job_name: str) -> Declaration | None:

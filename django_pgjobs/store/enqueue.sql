@@ -245,6 +245,21 @@ SET queue_name = excluded.queue_name,
     key_defaults = excluded.key_defaults
 
 
+-- enqueue/store_tenant_arguments: store the tenant_by of the declarations that store_declarations has just written.
+--
+-- declarations  jsonb  an array of rows of pgjobs_declarations
+--
+-- That statement's trigger clears the column, so that it can't outlive its declaration after a rollback.
+--
+-- Returns nothing.
+-- Locks   the rows that store_declarations has locked.
+-- Index   pgjobs_declarations_pkey
+UPDATE pgjobs_declarations AS known
+SET tenant_by = given.tenant_by
+FROM jsonb_populate_recordset(NULL::pgjobs_declarations, %(declarations)s::jsonb) AS given
+WHERE known.job_name = given.job_name AND known.tenant_by IS NULL AND given.tenant_by IS NOT NULL
+
+
 -- enqueue/find_declaration: read the stored options of a job name.
 --
 -- job_name  text
@@ -252,6 +267,6 @@ SET queue_name = excluded.queue_name,
 -- Returns its row, if it has one.
 -- Locks   nothing.
 -- Index   pgjobs_declarations_pkey
-SELECT job_name, queue_name, priority, max_attempts, payload_version, unique_for::text, unique_by, group_by, key_defaults::text
+SELECT job_name, queue_name, priority, max_attempts, payload_version, unique_for::text, unique_by, group_by, key_defaults::text, tenant_by
 FROM pgjobs_declarations
 WHERE job_name = %(job_name)s::text

@@ -9,13 +9,14 @@ import pytest
 from django.contrib.auth import get_user_model
 from django.core.management import call_command
 from django.core.management.sql import emit_post_migrate_signal
-from django.db import connection
+from django.db import DataError, connection, transaction
 from django.test import Client
 from django.urls import reverse
 
 from django_pgjobs import enqueue, job, operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.store.enqueue import Declaration, store_declarations
 from django_pgjobs.testing import advance, run_jobs
 from tests.store.rows import select
 
@@ -64,9 +65,9 @@ def stored():
     return ActiveJob.objects.values(*DECLARED).get(job_name="pay")
 
 
-def by_sql(options="", name="pay"):
+def by_sql(options="", name="pay", arguments='{"order": 7}'):
     with connection.cursor() as cursor:
-        cursor.execute(f"SELECT pgjobs_enqueue(%s, %s{options})", [name, json.dumps({"order": 7})])
+        cursor.execute(f"SELECT pgjobs_enqueue(%s, %s{options})", [name, arguments])
         return cursor.fetchone()[0]
 
 
@@ -187,6 +188,44 @@ def test_a_moved_retry_is_not_repeated_after_an_interruption():
 
     # Any other number lets a shutdown requeue the started job.
     assert CompletedJob.objects.get().max_attempts == 1
+
+
+class TestTenantBy:
+    def test_sql_meets_the_key_of_a_python_caller(self):
+        pay = declare_pay(tenant_by="order")
+        migrate()
+
+        assert by_sql() == pay.enqueue(order=7).id
+        assert ActiveJob.objects.get().tenant_id == 7
+
+    def test_a_given_tenant_wins_and_other_jobs_have_none(self):
+        declare_pay(tenant_by="currency")
+        declare_other()
+        migrate()
+
+        ids = [by_sql(", tenant => 0"), by_sql(", tenant => 8"), by_sql(name="other")]
+
+        assert [ActiveJob.objects.get(pk=pk).tenant_id for pk in ids] == [0, 8, 0]
+
+    def test_only_an_integer_is_a_tenant(self):
+        declare_other(tenant_by="order")
+        migrate()
+
+        for arguments in [{}, *({"order": value} for value in ("7", None, 7.5, True, [7], 2**63))]:
+            with pytest.raises(DataError, match="pass tenant =>"), transaction.atomic():
+                by_sql(name="other", arguments=json.dumps(arguments))
+
+        assert not ActiveJob.objects.exists()
+
+    def test_the_latest_declaration_applies(self):
+        def tenant_after_storing(**options):
+            store_declarations(connection, [Declaration("other", **options)])
+            return ActiveJob.objects.get(pk=by_sql(name="other")).tenant_id
+
+        assert tenant_after_storing(tenant_by="order") == 7
+        assert tenant_after_storing(tenant_by="order", priority=1) == 7
+        # These are the statements of 0.14.4 after a rollback, too.
+        assert tenant_after_storing(priority=1) == 0
 
 
 @pytest.mark.parametrize("may_read", [True, False])

@@ -35,7 +35,7 @@ NAMES = re.findall(
     django_migrations.app django_migrations.name job_dependencies.parent_name
     pgjobs_steps.replayed_as cron_schedules.missed_slots
     pgjobs_origin.cluster_id pgjobs_origin.database_name pgjobs_origin.storage_id
-    pgjobs_form_posts.digest pgjobs_form_posts.result
+    pgjobs_form_posts.digest pgjobs_form_posts.result pgjobs_declarations.tenant_by
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

@@ -303,3 +303,5 @@ $$;
 DROP FUNCTION pgjobs_tenant_edited;
 
 DROP FUNCTION pgjobs_owes_arguments;
+
+DROP FUNCTION pgjobs_declaration_replaced;

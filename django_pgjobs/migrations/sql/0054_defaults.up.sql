@@ -1,6 +1,6 @@
 -- 0054_defaults: what the defaults of 0.15 need. New tables, and no lost retry.
 --
--- Locks: the rows of the jobs that it changes, and ACCESS EXCLUSIVE on tenant_config, for milliseconds.
+-- Locks: the rows of the jobs that it changes, and ACCESS EXCLUSIVE on pgjobs_declarations and tenant_config, for milliseconds.
 
 -- Which database the jobs run in, so that a copy can be recognized.
 CREATE TABLE pgjobs_origin (
@@ -91,6 +91,28 @@ WHERE job.expires_at IS NOT NULL
                 FROM pgjobs_last_ending(job.id, job.generation, job.claims - (job.status = 'running')::integer) AS latest
             )
     END;
+
+-- The argument from which pgjobs_enqueue takes a job's tenant.
+ALTER TABLE pgjobs_declarations ADD COLUMN tenant_by text;
+
+CREATE TRIGGER pgjobs_declarations_replaced BEFORE UPDATE OF key_defaults ON pgjobs_declarations
+    FOR EACH ROW EXECUTE FUNCTION pgjobs_declaration_replaced();
+
+-- A role that may store declarations still may.
+DO $$
+DECLARE
+    role_name text;
+BEGIN
+    FOR role_name IN
+        SELECT coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC')
+        FROM pg_attribute
+        CROSS JOIN aclexplode(pg_attribute.attacl) AS given
+        WHERE attrelid = 'pgjobs_declarations'::regclass AND attname = 'key_defaults' AND given.privilege_type = 'UPDATE'
+    LOOP
+        EXECUTE 'GRANT UPDATE (tenant_by) ON pgjobs_declarations TO ' || role_name;
+    END LOOP;
+END
+$$;
 
 -- A tenant's pause. This comes last, because claims wait for its lock until the migration commits.
 ALTER TABLE tenant_config

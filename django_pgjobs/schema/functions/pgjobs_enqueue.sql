@@ -10,7 +10,7 @@ CREATE FUNCTION pgjobs_enqueue(
     priority         integer   DEFAULT NULL,
     max_attempts     integer   DEFAULT NULL,
     delay            interval  DEFAULT '0',
-    tenant           bigint    DEFAULT 0,
+    tenant           bigint    DEFAULT NULL,
     idempotency_key  text      DEFAULT NULL,
     group_key        text      DEFAULT NULL,
     payload_version  integer   DEFAULT NULL
@@ -25,6 +25,7 @@ DECLARE
     is_provisional boolean;
     holder_id bigint;
     former_id bigint;
+    tenant_json text;
 BEGIN
     IF jsonb_typeof(arguments) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'The arguments of % must be an object with the names of parameters as keys.', job_name
@@ -34,6 +35,16 @@ BEGIN
     IF has_table_privilege('pgjobs_declarations'::text, 'SELECT') THEN
         SELECT * INTO declared FROM pgjobs_declarations AS known WHERE known.job_name = job_name;
     END IF;
+    IF tenant IS NULL AND declared.tenant_by IS NOT NULL THEN
+        tenant_json := arguments -> declared.tenant_by;
+        -- Only Python can hash a UUID or a string.
+        IF (CASE WHEN tenant_json ~ '^-?[0-9]+$' THEN abs(tenant_json::numeric) > 9223372036854775807 ELSE true END) THEN
+            RAISE EXCEPTION '% takes its tenant from the argument "%", which is not an integer, so pass tenant => its id, or 0 for none.',
+                job_name, declared.tenant_by USING ERRCODE = 'invalid_parameter_value';
+        END IF;
+        tenant := tenant_json::bigint;
+    END IF;
+    tenant := coalesce(tenant, 0);
     is_provisional := declared.job_name IS NULL AND max_attempts IS NULL
         AND has_column_privilege('jobs_active'::text, 'meta', 'INSERT');
     queue := coalesce(queue, declared.queue_name, 'default');

@@ -298,9 +298,14 @@ CREATE TABLE pgjobs_declarations (
     group_by         text[],
     -- The handler's defaults for those arguments.
     key_defaults     jsonb NOT NULL,
+    -- The name of the argument that holds the tenant.
+    tenant_by        text,
 
     CONSTRAINT pgjobs_declarations_pkey PRIMARY KEY (job_name)
 );
+
+CREATE TRIGGER pgjobs_declarations_replaced BEFORE UPDATE OF key_defaults ON pgjobs_declarations
+    FOR EACH ROW EXECUTE FUNCTION pgjobs_declaration_replaced();
 
 -- Any role that may call pgjobs_enqueue needs it. It holds nothing but constants from the code.
 GRANT SELECT ON pgjobs_declarations TO PUBLIC;

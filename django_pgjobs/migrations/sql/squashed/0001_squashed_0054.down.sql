@@ -90,6 +90,7 @@ DROP FUNCTION pgjobs_schedule_edited;
 DROP FUNCTION pgjobs_quota_edited;
 DROP FUNCTION pgjobs_queue_edited;
 DROP FUNCTION pgjobs_member_ended;
+DROP FUNCTION pgjobs_declaration_replaced;
 DROP FUNCTION pgjobs_debounce_last;
 DROP FUNCTION pgjobs_breaker_edited;
 DROP FUNCTION give_place;

@@ -121,6 +121,13 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION pgjobs_declaration_replaced() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    NEW.tenant_by := NULL;
+    RETURN NEW;
+END
+$$;
+
 CREATE FUNCTION pgjobs_member_ended() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     -- pg_restore has an empty search path. It restores the mark with the batch.
@@ -620,9 +627,13 @@ CREATE TABLE pgjobs_declarations (
     unique_by        text[],
     group_by         text[],
     key_defaults     jsonb NOT NULL,
+    tenant_by        text,
 
     CONSTRAINT pgjobs_declarations_pkey PRIMARY KEY (job_name)
 );
+
+CREATE TRIGGER pgjobs_declarations_replaced BEFORE UPDATE OF key_defaults ON pgjobs_declarations
+    FOR EACH ROW EXECUTE FUNCTION pgjobs_declaration_replaced();
 
 GRANT SELECT ON pgjobs_declarations TO PUBLIC;
 
@@ -1860,7 +1871,7 @@ CREATE FUNCTION pgjobs_enqueue(
     priority         integer   DEFAULT NULL,
     max_attempts     integer   DEFAULT NULL,
     delay            interval  DEFAULT '0',
-    tenant           bigint    DEFAULT 0,
+    tenant           bigint    DEFAULT NULL,
     idempotency_key  text      DEFAULT NULL,
     group_key        text      DEFAULT NULL,
     payload_version  integer   DEFAULT NULL
@@ -1875,6 +1886,7 @@ DECLARE
     is_provisional boolean;
     holder_id bigint;
     former_id bigint;
+    tenant_json text;
 BEGIN
     IF jsonb_typeof(arguments) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'The arguments of % must be an object with the names of parameters as keys.', job_name
@@ -1883,6 +1895,15 @@ BEGIN
     IF has_table_privilege('pgjobs_declarations'::text, 'SELECT') THEN
         SELECT * INTO declared FROM pgjobs_declarations AS known WHERE known.job_name = job_name;
     END IF;
+    IF tenant IS NULL AND declared.tenant_by IS NOT NULL THEN
+        tenant_json := arguments -> declared.tenant_by;
+        IF (CASE WHEN tenant_json ~ '^-?[0-9]+$' THEN abs(tenant_json::numeric) > 9223372036854775807 ELSE true END) THEN
+            RAISE EXCEPTION '% takes its tenant from the argument "%", which is not an integer, so pass tenant => its id, or 0 for none.',
+                job_name, declared.tenant_by USING ERRCODE = 'invalid_parameter_value';
+        END IF;
+        tenant := tenant_json::bigint;
+    END IF;
+    tenant := coalesce(tenant, 0);
     is_provisional := declared.job_name IS NULL AND max_attempts IS NULL
         AND has_column_privilege('jobs_active'::text, 'meta', 'INSERT');
     queue := coalesce(queue, declared.queue_name, 'default');
