@@ -54,6 +54,7 @@ class TestALastingLock:
             lambda ids: operations.cancel(ids, children=True),
             lambda ids: operations.cancel_matching(UnfinishedFilter(all=True)),
         ],
+        ids=["ids", "children", "filter"],
     )
     def test_it_names_the_locked_jobs_and_cancels_the_others(self, lock, cancel):
         ids = [factories.pending_job().pk, factories.running_job().pk, factories.pending_job().pk]
