@@ -310,11 +310,16 @@ def store_declarations(connection: Executor, declarations: Iterable[Declaration]
         asdict(declaration) | {"key_defaults": json.loads(declaration.key_defaults)}
         for declaration in declarations
     ]
-    params = {"declarations": json.dumps(rows)}
+    text = json.dumps(rows)
     with open_transaction(connection):
-        execute(connection, "enqueue/store_declarations", params)
+        execute(connection, "enqueue/store_declarations", {"declarations": text})
         if any(row["tenant_by"] for row in rows):
-            execute(connection, "enqueue/store_tenant_arguments", params)
+            store_tenant_arguments(connection, text)
+
+
+def store_tenant_arguments(connection: Executor, declarations: str) -> None:
+    """Store the ``tenant_by`` of declarations, given as JSON, that have just been written."""
+    execute(connection, "enqueue/store_tenant_arguments", {"declarations": declarations})
 
 
 def find_declaration(connection: Executor, job_name: str) -> Declaration | None:

@@ -18,6 +18,7 @@ from ... import operations
 from ...conf import first_shard, get_connection, get_settings, get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob
+from ...operations import actions
 from ...schema.job_meta import STAMPS, TASK_ID
 from ...shards import ask_each
 from ...states import JobStatus
@@ -183,6 +184,6 @@ def _cancel(jobs: QuerySet[ActiveJob], reason: str) -> int:
         with transaction.atomic(using=get_settings().database):
             locked = jobs.select_for_update(skip_locked=True).values_list("id", flat=True)
             if ids := list(locked[:_BATCH]):
-                count += len(operations.cancel(ids, reason=reason).cancelled)
+                count += len(actions.cancel(None, ids, reason=reason).cancelled)
         if len(ids) < _BATCH:
             return count

@@ -40,6 +40,7 @@ from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
 from ...store.gates.hooks import declare_task_hooks
 from ...store.keys import find_next_runs, unlink_next_runs
+from ...store.replacement import find_superseded
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
@@ -154,11 +155,14 @@ def raise_if_locked(actor: Actor, skipped: list[JobId], among: QuerySet[ActiveJo
 def _find_locked(actor: Actor, skipped: list[JobId], among: QuerySet[ActiveJob]) -> list[JobId]:
     jobs = filter_by_tenants(among, tenant_scope(actor)).filter(pk__in=skipped)
     rows = jobs.exclude(held_by=SUPERSEDED).values_list("pk", "job_name", "status")
-    return [
+    running = [
         JobId(job_id)
         for job_id, name, status in rows
-        if status != JobStatus.RUNNING or not _may_hold_own_lock(job_id, name)
+        if status == JobStatus.RUNNING and not _may_hold_own_lock(job_id, name)
     ]
+    waiting = {JobId(job_id) for job_id, _, status in rows if status != JobStatus.RUNNING}
+    # A superseded job never starts again.
+    return [*running, *waiting.difference(find_superseded(get_connection(), waiting))]
 
 
 def _may_hold_own_lock(job_id: int, name: str) -> bool:

@@ -128,9 +128,12 @@ class TestALastingLock:
             assert job.cancel()
 
     def test_a_running_atomic_job_is_skipped(self, lock, declare):
-        name = declare(lambda: None, name="book", atomic=True).name
-        running = factories.running_job(job_name=name)
-        waiting = factories.pending_job(job_name=name)
+        @declare(atomic=True)
+        def book():
+            pass
+
+        running = factories.running_job(job_name=book.name)
+        waiting = factories.pending_job(job_name=book.name)
         lock(running.pk)
         lock(waiting.pk)
 
