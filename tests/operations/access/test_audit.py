@@ -80,6 +80,7 @@ READS = {
     "read_new_tenant",
     "copy_finished_keys",
     "editing_settings",
+    "raise_if_locked",
     "pause_for_erasure",
     "end_erasure_pause",
 }
