@@ -80,6 +80,9 @@ class Queue:
 
     def successor(self, job):
         """Return the name of the job that has superseded this one, or None."""
+        # It has lost its key, and is cancelled when its parents have finished.
+        if job.has_forfeited:
+            return None
         records = [one for (key, _), one in self.latest.items() if key == job.key]
         latest = max(records, key=lambda one: one.amount, default=None)
         return latest.name if latest and latest.amount > job.amount else None
