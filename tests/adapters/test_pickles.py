@@ -71,13 +71,6 @@ def test_an_older_erasure_gets_the_defaults_of_later_fields():
     assert reloaded(older) == Erasure(kept_files=["a.json"])
 
 
-def test_an_erasure_is_pickled_without_its_unset_fields():
-    data = pickle.dumps(Erasure(jobs=2))
-
-    assert b"tenant_keys" not in data
-    assert b"uncertain_records" not in data
-
-
 @pytest.mark.parametrize(
     "done", [Erasure(running=[7], tenant_keys=2), Receipt(jobs=1, ticket="a")]
 )

@@ -501,7 +501,7 @@ MUTANTS = {
         "monitoring/wait_reasons.py",
         "self.facts(is_limited=is_limited)",
         "self.facts()",
-        "monitoring/test_reasons.py"
+        "monitoring/test_wait_reasons.py"
         "::test_a_user_of_one_tenant_learns_only_how_long_a_pause_has_lasted",
     ),
     "a form that acts twice": Mutant(
