@@ -75,7 +75,7 @@ def test_why_names_the_job_and_its_paused_queue(follow):
     operations.pause("mail")
     job = factories.pending_job(queue_name="mail")
 
-    assert "'mail'" in follow("Why is my job not running?", _4712=job.id)
+    assert "mail is paused" in follow("Why is my job not running?", _4712=job.id)
 
 
 @pytest.mark.slow
