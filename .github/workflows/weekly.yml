@@ -41,6 +41,7 @@ jobs:
           - integration tour
           - integration other-queues
           - integration s3
+          - integration datadog
           - integration prerelease
           - integration containers
           - integration workflows

@@ -173,6 +173,10 @@ INTEGRATIONS = {
         "store, sweep and erase large arguments in SeaweedFS's S3; needs micromamba",
         ["tox run -e s3"],
     ),
+    "datadog": Suite(
+        "trace jobs with the manual's recipe for Datadog, and a stand-in for its agent",
+        ["tox run -e datadog"],
+    ),
     "prerelease": Suite(
         "test our uses of other libraries' internals on their pre-releases; needs Python 3.13",
         ["tox run -e prerelease"],

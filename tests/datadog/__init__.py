@@ -1,0 +1,1 @@
+"""The Datadog recipe, with the real tracer and a stand-in for its agent."""
