@@ -128,7 +128,6 @@ from typing import Any
 
 from django.db import transaction
 from django.shortcuts import redirect, render
-from django_pgjobs.testing import assert_enqueued
 
 basket: Any
 Order: Any
