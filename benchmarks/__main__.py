@@ -36,6 +36,7 @@ from .ordinary import cases as ordinary
 from .peers import comparing, memory, rivals
 from .peers.catalogue import PEERS
 from .report import Report
+from .width import table as width
 
 BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "scaling": scaling.run,
@@ -51,6 +52,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "idle": idle.run,
     "steady": steady.run,
     "ordinary": ordinary.run,
+    "width": width.run,
     "mixed": mixed.run,
     "memory": memory.run,
     "celery": celery_tasks.run,
@@ -92,14 +94,24 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    with_cases = (handlers, mixed, memory, celery_tasks, steady, revisions, ordinary, rivals)
+    with_cases = (
+        handlers,
+        mixed,
+        memory,
+        celery_tasks,
+        steady,
+        revisions,
+        ordinary,
+        width,
+        rivals,
+    )
     cases = sorted({case for benchmark in with_cases for case in benchmark.CASES})
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
     parser.add_argument(
         "--seconds", type=_positive, help="of a run of `steady`, or a long run of `sustained`"
     )
     parser.add_argument(
-        "--top", type=_positive, metavar="N", help="statements that `steady` and `ordinary` list"
+        "--top", type=_positive, metavar="N", help="list the most expensive statements"
     )
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument(
@@ -107,7 +119,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="PATH",
         help="interpreter of the compared queues, or the standard build for `free-threading`",
     )
-    parser.add_argument("--revision", default="HEAD", help="for `revisions`")
+    parser.add_argument("--revision", help="for `revisions` (default: HEAD) and `width`")
     return parser
 
 

@@ -23,8 +23,8 @@ class Context:
         peers: names of the queues to compare with.
         cases: names of the cases to measure; empty for all.
         seconds: how long ``steady`` and ``sustained`` measure, or None for their defaults.
-        top: how many of the most expensive statements ``steady`` and ``ordinary`` list.
-        revision: the git revision to compare with.
+        top: how many of the most expensive statements to list.
+        revision: the git revision to compare with, or None.
     """
 
     server_url: str
@@ -35,7 +35,7 @@ class Context:
     cases: Collection[str]
     seconds: int | None
     top: int | None
-    revision: str
+    revision: str | None
 
     def cases_of(self, known: Collection[str]) -> list[str]:
         """Return the chosen cases of a benchmark, or all if none of them was chosen."""

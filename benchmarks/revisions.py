@@ -110,8 +110,9 @@ Sides = Mapping[str, Side]
 def run(context: Context) -> None:
     """Measure, print and record the ratios."""
     cases = context.cases_of(CASES)
+    revision = context.revision or "HEAD"
     with ExitStack() as stack:
-        old = stack.enter_context(_checked_out(context.revision))
+        old = stack.enter_context(checked_out(revision, "stopwatch.py"))
         sides = {
             name: Side(stack, checkout, stack.enter_context(database(context.server_url, name)))
             for name, checkout in (("old", old), ("new", CHECKOUT))
@@ -122,7 +123,7 @@ def run(context: Context) -> None:
             with ExitStack() as workers:
                 _CASES.get(case, partial(_compare_step, case))(context, sides, workers)
     if "revisions" in context.report.results:
-        title = f"revisions: jobs/s of the working tree and of {context.revision}"
+        title = f"revisions: jobs/s of the working tree and of {revision}"
         context.report.print_table("revisions", f"{title} (goal: ratio ≥ 0.97)", _COLUMNS)
     if "revisions_cpu" in context.report.results:
         context.report.print_table(
@@ -274,13 +275,17 @@ def _row(what: str, figures: Mapping[str, Sequence[float]]) -> dict[str, Any]:
 
 
 @contextmanager
-def _checked_out(revision: str) -> Iterator[Path]:
-    """Yield a folder with the files of a revision, and the working tree's stopwatch."""
+def checked_out(revision: str, *patterns: str) -> Iterator[Path]:
+    """Yield a folder with the files of a revision, and these files of today's benchmarks."""
     with TemporaryDirectory() as directory:
         folder = Path(directory)
         archive = folder / "revision.zip"
         command = ["git", "archive", "--output", str(archive), revision]
         subprocess.run(command, cwd=CHECKOUT, check=True)
         shutil.unpack_archive(archive, folder)
-        shutil.copy(CHECKOUT / "benchmarks" / "stopwatch.py", folder / "benchmarks")
+        for pattern in patterns:
+            for path in CHECKOUT.glob(f"benchmarks/{pattern}"):
+                copy = folder / path.relative_to(CHECKOUT)
+                copy.parent.mkdir(exist_ok=True)
+                shutil.copy(path, copy)
         yield folder

@@ -6,25 +6,18 @@ import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from statistics import median
 from time import monotonic
 from typing import Final
 
-from tools.postgres import PostgresServer
-
 from ..context import Context
-from ..database import SETTINGS
 from ..turns import ratio_of, take_turns
 from ..usage import HAS_PROC, resident_megabytes
-from .loads import Bursts, Cost, Requests
-from .prices import price_jobs, price_requests, print_statements
-from .sites import Site, Template, build_template
+from .loads import Bursts, Cost, print_statements, run_request
+from .sites import Site, Template, build_template, tracking_server, with_history
 
-_SETTINGS: Final = SETTINGS | {
-    "shared_preload_libraries": "pg_stat_statements",
-    # It would run in the turns of others, and change the plans of only one side.
-    "autovacuum": "off",
-}
+Templates = Mapping[str, Template]
 
 
 def run(context: Context) -> None:
@@ -32,14 +25,13 @@ def run(context: Context) -> None:
     if not HAS_PROC:
         print("ordinary: left out, there is no /proc")
         return
-    settings = _SETTINGS | {"pg_stat_statements.track_planning": "on" if context.top else "off"}
-    with PostgresServer.ephemeral(settings=settings) as server:
-        assert server.pid is not None
-        template = build_template(server.url(), server.pid)
+    with tracking_server(times_planning=bool(context.top)) as server:
+        day_one = build_template(server, "benchmarks.ordinary.settings")
+        templates = {"90 days": with_history(day_one), "day one": day_one}
         for case in context.cases_of(CASES):
             began = monotonic()
             with ExitStack() as sites:
-                CASES[case](context, sites, template)
+                CASES[case](context, sites, templates)
             print(f"  {case} took {monotonic() - began:.0f} s", flush=True)
     for table, title in (
         ("ordinary", "ordinary: medians of interleaved turns"),
@@ -50,16 +42,8 @@ def run(context: Context) -> None:
             context.report.print_table(table, title, list(rows[0]))
 
 
-def _prices(context: Context, stack: ExitStack, template: Template) -> None:
-    price_requests(context, stack, template)
-    site = Site(stack, template)
-    site.start_worker("--maintain")
-    price_jobs(context, site)
-    _add_memory(context, "every option", {"defaults": site})
-
-
-def _idle_pool(context: Context, stack: ExitStack, template: Template) -> None:
-    sites = {name: Site(stack, template) for name in ("idle pool", "none")}
+def _idle_pool(context: Context, stack: ExitStack, templates: Templates) -> None:
+    sites = {name: Site(stack, templates["90 days"]) for name in ("idle pool", "none")}
     for name, site in sites.items():
         site.start_worker("--maintain", has_process_job=name != "none")
     costs = _run_bursts(context, sites, "plain", turns=9, seconds=0.6)
@@ -67,19 +51,18 @@ def _idle_pool(context: Context, stack: ExitStack, template: Template) -> None:
     _add_memory(context, "small jobs", sites)
 
 
-def _batches(context: Context, stack: ExitStack, template: Template) -> None:
-    requests = {"create": "batch", "add to": "add to a batch", "poll": "poll a batch"}
-    sites = {"90 days": Site(stack, template), "day one": Site(stack, template, is_aged=False)}
-    for verb, request in requests.items():
-        ways = {name: Requests(site, request) for name, site in sites.items()}
+def _batches(context: Context, stack: ExitStack, templates: Templates) -> None:
+    sites = {name: Site(stack, template) for name, template in templates.items()}
+    for verb in ("create", "add to", "poll"):
+        ways = {name: partial(run_request, site, verb) for name, site in sites.items()}
         costs = take_turns(ways, context.pick(25, 3))
         what = f"CPU ms to {verb} a batch"
         _compare(context, what, _figures(costs, "cpu_ms"), "≤ 1.3")
         print_statements(context, what, costs["90 days"][-1])
 
 
-def _query(context: Context, stack: ExitStack, template: Template) -> None:
-    site = Site(stack, template)
+def _query(context: Context, stack: ExitStack, templates: Templates) -> None:
+    site = Site(stack, templates["90 days"])
     site.start_worker("--maintain", has_process_job=False, logs_jobs=True)
     sites = {"defaults": site}
     costs = _run_bursts(context, sites, "one query", turns=16, seconds=1)
@@ -89,13 +72,13 @@ def _query(context: Context, stack: ExitStack, template: Template) -> None:
     _add_memory(context, "one query", sites)
 
 
-def _pinning(context: Context, stack: ExitStack, template: Template) -> None:
+def _pinning(context: Context, stack: ExitStack, templates: Templates) -> None:
     cores = os.sched_getaffinity(0)
     if len(cores) < 2 or shutil.which("taskset") is None:
         print("ordinary: pinning is left out, it needs taskset and two cores")
         return
     prefixes = {"pinned": ["taskset", "--cpu-list", str(max(cores))], "unpinned": []}
-    sites = {name: Site(stack, template) for name in prefixes}
+    sites = {name: Site(stack, templates["90 days"]) for name in prefixes}
     for name, site in sites.items():
         # Pinning also shrinks the process pool, which would be a second difference.
         site.start_worker(
@@ -107,8 +90,7 @@ def _pinning(context: Context, stack: ExitStack, template: Template) -> None:
         _compare(context, f"worker CPU ms, {option}", _figures(costs, "python_ms"))
 
 
-CASES: Final[Mapping[str, Callable[[Context, ExitStack, Template], None]]] = {
-    "prices": _prices,
+CASES: Final[Mapping[str, Callable[[Context, ExitStack, Templates], None]]] = {
     "idle-pool": _idle_pool,
     "batches": _batches,
     "query": _query,

@@ -1,9 +1,9 @@
-"""Child process of ``ordinary``.
+"""Child process of ``ordinary`` and ``width``.
 
     python -m benchmarks.ordinary.child migrate|age|serve
 
-``serve`` reads a JSON list from each line: a method of ``Web`` and its arguments. It responds
-with the method's result, or 0.
+``serve`` reads a JSON list from each line: a method of the class that the setting
+``BENCHMARK_WEB`` names, and its arguments. It responds with the method's result as JSON.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ import sys
 from typing import Final
 
 import django
+from django.conf import settings
 from django.core.management import call_command
 from django.db import connection
+from django.utils.module_loading import import_string
 
 from ..database import make_partitions
 from .history import add_days
@@ -35,12 +37,10 @@ def _age() -> None:
 
 
 def _serve() -> None:
-    from .web import Web  # noqa: PLC0415
-
-    web = Web()
+    web = import_string(settings.BENCHMARK_WEB)()
     for line in sys.stdin:
         method, *arguments = json.loads(line)
-        print(getattr(web, method)(*arguments) or 0, flush=True)
+        print(json.dumps(getattr(web, method)(*arguments)), flush=True)
 
 
 if __name__ == "__main__":

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from time import perf_counter
 from typing import Any, Final
 
+from ..context import Context
 from ..processes import wait_until
 from ..statement_stats import read_statements, reset_statements
 from ..usage import exact_seconds, tree_seconds
 from .sites import Site
-
-#: Requests per turn on a persistent connection. The server caches a plan after five.
-_WARM_REQUESTS: Final = 6
 
 #: Jobs of the smallest burst: two for each thread.
 SMALL_BURST: Final = 20
@@ -40,32 +39,20 @@ class Cost:
         return float(sum(statement["calls"] for statement in self.statements))
 
 
-class Requests:
-    """Requests on new connections, or on a persistent one. Connecting doesn't count."""
+def run_request(site: Site, name: str) -> Cost:
+    """Measure a request on a new connection. Connecting doesn't count."""
+    backend = site.call("connect")
+    return _measure(
+        site, site.web.pid, 1, lambda: site.call("request", name), lambda: exact_seconds(backend)
+    )
 
-    def __init__(self, site: Site, name: str, *, is_persistent: bool = False) -> None:
-        self._site = site
-        self._name = name
-        self._is_persistent = is_persistent
-        self._backend = 0
 
-    def __call__(self) -> Cost:
-        """Measure a turn."""
-        site = self._site
-        if not self._backend or not self._is_persistent:
-            self._backend = site.call("connect")
-        times = _WARM_REQUESTS if self._is_persistent else 1
-        reset_statements(site.observer)
-        python = exact_seconds(site.web.pid)
-        server = exact_seconds(self._backend)
-        began = perf_counter()
-        site.call("request", self._name, times)
-        return Cost(
-            per_second=times / (perf_counter() - began),
-            python_ms=(exact_seconds(site.web.pid) - python) * 1000 / times,
-            server_ms=(exact_seconds(self._backend) - server) * 1000 / times,
-            statements=read_statements(site.observer, times),
-        )
+def run_calls(site: Site, name: str, size: int, times: int) -> Cost:
+    """Measure calls in the web process, without their preparation."""
+    site.call("stage_calls", name, size, times)
+    return _measure(
+        site, site.web.pid, times, lambda: site.call("make_calls"), lambda: _server_seconds(site)
+    )
 
 
 class Bursts:
@@ -92,21 +79,40 @@ class Bursts:
 def run_burst(site: Site, option: str, size: int) -> Cost:
     """Measure a burst of jobs, from its commit until none is left."""
     site.call("stage", option, size)
-    reset_statements(site.observer)
-    python = tree_seconds(site.worker.pid)
-    server = _server_seconds(site)
-    began = perf_counter()
-    site.call("commit")
-    wait_until(lambda: _is_done(site), pause=0.015)
-    cost = Cost(
-        per_second=size / (perf_counter() - began),
-        python_ms=(tree_seconds(site.worker.pid) - python) * 1000 / size,
-        server_ms=(_server_seconds(site) - server) * 1000 / size,
-        statements=read_statements(site.observer, size),
-    )
+
+    def run() -> None:
+        site.call("commit")
+        wait_until(lambda: _is_done(site), pause=0.015)
+
+    cost = _measure(site, site.worker.pid, size, run, lambda: _server_seconds(site))
     failed = site.count("jobs_completed WHERE status <> 'completed'")
     assert not failed, f"Jobs failed ({option}), so the measurement is invalid."
     return cost
+
+
+def print_statements(context: Context, label: str, cost: Cost) -> None:
+    """Print and record the most expensive statements, if ``--top`` asks for them."""
+    if context.top and cost.statements:
+        table = f"statements: {label}"
+        context.report.results[table] = cost.statements[: context.top]
+        context.report.print_table(table, table, list(cost.statements[0]))
+
+
+def _measure(
+    site: Site, pid: int, count: int, run: Callable[[], object], read_server: Callable[[], float]
+) -> Cost:
+    """Return the cost of each of the ``count`` things that ``run`` makes a process do."""
+    reset_statements(site.observer)
+    python = tree_seconds(pid)
+    server = read_server()
+    began = perf_counter()
+    run()
+    return Cost(
+        per_second=count / (perf_counter() - began),
+        python_ms=(tree_seconds(pid) - python) * 1000 / count,
+        server_ms=(read_server() - server) * 1000 / count,
+        statements=read_statements(site.observer, count),
+    )
 
 
 def _is_done(site: Site) -> bool:

@@ -15,6 +15,7 @@ INSTALLED_APPS = [
     "django.contrib.sessions",
     "django_pgjobs",
 ]
+BENCHMARK_WEB = "benchmarks.ordinary.web.Web"
 ROOT_URLCONF = "benchmarks.ordinary.urls"
 TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates", "APP_DIRS": True}]
 

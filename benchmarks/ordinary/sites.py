@@ -1,4 +1,4 @@
-"""Copies of the ordinary site, each with its own database and processes."""
+"""Copies of a site, each with its own database and processes."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ import json
 import os
 import subprocess
 from collections.abc import Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
 from secrets import token_hex
 from tempfile import TemporaryFile
+from typing import Any
 
 import psycopg
 
-from ..database import create_database
-from ..processes import CHECKOUT, ask, python, running
+from tools.postgres import PostgresServer
+
+from ..database import SETTINGS, create_database
+from ..processes import CHECKOUT, python, running
 from ..statement_stats import track_statements
 
 _CHILD = python("-m", "benchmarks.ordinary.child")
@@ -22,31 +26,51 @@ _CHILD = python("-m", "benchmarks.ordinary.child")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Template:
-    """The server, and the URLs of the site's databases without and with 90 days of history."""
+    """A database to copy, which is much faster than building it, and the code that uses it.
+
+    Attributes:
+        settings: the module with the site's settings.
+    """
 
     server_url: str
     server_pid: int
-    day_one_url: str
-    aged_url: str
+    url: str
+    settings: str
+    checkout: Path
 
 
-def build_template(server_url: str, server_pid: int) -> Template:
-    """Build the databases once, because copying them is much faster."""
+def tracking_server(
+    *, times_planning: bool, **settings: str
+) -> AbstractContextManager[PostgresServer]:
+    """Return a temporary server with ``pg_stat_statements``."""
+    tracking = {
+        "shared_preload_libraries": "pg_stat_statements",
+        "pg_stat_statements.track_planning": "on" if times_planning else "off",
+        # It would run in the turns of others, and change the plans of only one side.
+        "autovacuum": "off",
+    }
+    return PostgresServer.ephemeral(settings=SETTINGS | tracking | settings)
 
-    def run_child(command: str, url: str) -> None:
-        variables = os.environ | _variables(url)
-        subprocess.run([*_CHILD, command], cwd=CHECKOUT, env=variables, check=True)
 
-    day_one_url = _new_database(server_url)
-    run_child("migrate", day_one_url)
-    aged_url = _new_database(server_url, day_one_url)
-    run_child("age", aged_url)
-    return Template(
-        server_url=server_url,
-        server_pid=server_pid,
-        day_one_url=day_one_url,
-        aged_url=aged_url,
+def build_template(server: PostgresServer, settings: str, checkout: Path = CHECKOUT) -> Template:
+    """Return a site on its first day."""
+    assert server.pid is not None
+    template = Template(
+        server_url=server.url(),
+        server_pid=server.pid,
+        url=_new_database(server.url()),
+        settings=settings,
+        checkout=checkout,
     )
+    _run_child("migrate", template)
+    return template
+
+
+def with_history(original: Template) -> Template:
+    """Return a copy of a site with 90 days of history."""
+    template = replace(original, url=_new_database(original.server_url, original.url))
+    _run_child("age", template)
+    return template
 
 
 class Site:
@@ -59,15 +83,19 @@ class Site:
 
     worker: subprocess.Popen[str]
 
-    def __init__(self, stack: ExitStack, source: Template, *, is_aged: bool = True) -> None:
+    def __init__(self, stack: ExitStack, source: Template) -> None:
         self.source = source
         self._stack = stack
-        original = source.aged_url if is_aged else source.day_one_url
-        url = _new_database(source.server_url, original)
-        self._variables = _variables(url)
+        url = _new_database(source.server_url, source.url)
+        self._variables = _variables(url, source.settings)
         self.observer = stack.enter_context(psycopg.connect(url, autocommit=True))
         track_statements(self.observer)
-        web = running([*_CHILD, "serve"], environment=self._variables, output=subprocess.PIPE)
+        web = running(
+            [*_CHILD, "serve"],
+            environment=self._variables,
+            output=subprocess.PIPE,
+            checkout=source.checkout,
+        )
         self.web = stack.enter_context(web)
 
     def start_worker(
@@ -91,12 +119,14 @@ class Site:
         }
         log = self._stack.enter_context(TemporaryFile("w")) if logs_jobs else None  # noqa: SIM115
         command = [*prefix, *python("-m", "django", "pgjobs_worker", *options)]
-        worker = running(command, environment=variables, output=log)
+        worker = running(command, environment=variables, output=log, checkout=self.source.checkout)
         self.worker = self._stack.enter_context(worker)
 
-    def call(self, method: str, *arguments: object) -> int:
+    def call(self, method: str, *arguments: object) -> Any:
         """Call a method of ``Web`` in the web process."""
-        return int(ask(self.web, json.dumps([method, *arguments])))
+        assert self.web.stdout is not None
+        print(json.dumps([method, *arguments]), file=self.web.stdin)
+        return json.loads(self.web.stdout.readline())
 
     def count(self, rows: str) -> int:
         """Count the rows of a table, which a ``WHERE`` clause may follow."""
@@ -109,5 +139,10 @@ def _new_database(server_url: str, original: str | None = None) -> str:
     return create_database(server_url, f"site_{token_hex(4)}", template=original)
 
 
-def _variables(url: str) -> dict[str, str]:
-    return {"DATABASE_URL": url, "DJANGO_SETTINGS_MODULE": "benchmarks.ordinary.settings"}
+def _run_child(command: str, template: Template) -> None:
+    variables = os.environ | _variables(template.url, template.settings)
+    subprocess.run([*_CHILD, command], cwd=template.checkout, env=variables, check=True)
+
+
+def _variables(url: str, settings: str) -> dict[str, str]:
+    return {"DATABASE_URL": url, "DJANGO_SETTINGS_MODULE": settings}
