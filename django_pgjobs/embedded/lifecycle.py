@@ -42,6 +42,7 @@ from ..sentry import empty_scope
 from ..store.outages import outages_as_operational
 from ..utils.script_prefix import apply_script_prefix
 from ..utils.terminal import has_log_handlers, log_to_stderr
+from ..worker.finish.success_lines import limit_success_lines
 from ..worker.forks import isolate_forks, terminate_children
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
@@ -127,6 +128,7 @@ class EmbeddedWorker:
         registry.discover()
         if not has_log_handlers():
             log_to_stderr()
+            limit_success_lines()
         if problem := explain_broken_threads():
             logger.error("the embedded worker cannot run jobs. %s", problem)
             return

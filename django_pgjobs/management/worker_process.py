@@ -33,6 +33,7 @@ from ..monitoring.alerts.watcher import alerts_on_demand, create_watchers
 from ..monitoring.database.schema import first_line
 from ..store.execute import read_statements
 from ..utils.terminal import log_to_stderr
+from ..worker.finish.success_lines import limit_success_lines
 from ..worker.launch import ChildProcess, start_process
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
@@ -141,10 +142,7 @@ def run_worker(
     stopper.handle_signals()
     if lifeline is not None:
         stopper.watch_lifeline(lifeline)
-    # Track our logger and the root logger, so that ``call_command()`` can restore both afterward.
-    with tracking_logger_changes("django_pgjobs"), tracking_logger_changes():
-        log_to_stderr(label)
-        LogCapture.start(options.settings, registry)
+    _set_up_logging(options, label)
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
@@ -198,6 +196,15 @@ def run_worker(
         has_unfinished_handlers=worker.has_unfinished_handlers,
         needs_restart=reason not in {ExitReason.ASKED, ExitReason.JOBS_DIED},
     )
+
+
+def _set_up_logging(options: WorkerOptions, label: str) -> None:
+    # Track our logger and the root logger, so that ``call_command()`` can restore both afterward.
+    with tracking_logger_changes("django_pgjobs"), tracking_logger_changes():
+        log_to_stderr(label)
+        if not options.prints_every_success:
+            limit_success_lines()
+        LogCapture.start(options.settings, registry)
 
 
 def _maintain_once(shards: list[PgJobsSettings], stopper: Stopper) -> bool:

@@ -15,6 +15,8 @@ progress_listener: Final[ContextVar[Callable[[str, int | None, int | None], None
 
 _STDERR_HANDLER: Final = "django_pgjobs.terminal"
 
+_logger: Final = logging.getLogger("django_pgjobs")
+
 
 def note_progress(step: str, done: int | None = None, total: int | None = None) -> None:
     """Tell the command that is running, if there is one, how far a long operation has got."""
@@ -38,18 +40,24 @@ def has_log_handlers() -> bool:
 
 def log_to_stderr(label: str = "") -> None:
     """Log to stderr if our loggers have no handler. ``label`` prefixes each line."""
-    logger = logging.getLogger("django_pgjobs")
-    if not logger.hasHandlers():
+    if not _logger.hasHandlers():
         handler = logging.StreamHandler()
         handler.name = _STDERR_HANDLER
         prefix = f"{label} " if label else ""
         handler.setFormatter(logging.Formatter(f"{prefix}%(asctime)s %(levelname)s %(message)s"))
-        logger.addHandler(handler)
-        if logger.level == logging.NOTSET:
-            logger.setLevel(logging.INFO)
+        _logger.addHandler(handler)
+        if _logger.level == logging.NOTSET:
+            _logger.setLevel(logging.INFO)
+
+
+def find_stderr_handler() -> logging.Handler | None:
+    """Return the handler that ``log_to_stderr`` has added, if there is one."""
+    for handler in _logger.handlers:
+        if handler.name == _STDERR_HANDLER:
+            return handler
+    return None
 
 
 def stop_logging_to_stderr() -> None:
     """Remove the handler of ``log_to_stderr``, because another one now prints the same lines."""
-    logger = logging.getLogger("django_pgjobs")
-    logger.handlers = [handler for handler in logger.handlers if handler.name != _STDERR_HANDLER]
+    _logger.handlers = [handler for handler in _logger.handlers if handler.name != _STDERR_HANDLER]

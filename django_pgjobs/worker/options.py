@@ -78,6 +78,7 @@ class WorkerOptions:
         steals: Also take jobs from other shards while these have none.
         memory_bytes: The memory that pools shrink to fit, or None to ignore it.
         chosen_pools: The in-process pools that were given a size, and so don't shrink.
+        prints_every_success: Don't limit the lines of our stderr handler.
     """
 
     queues: Mapping[str, int] | None
@@ -96,6 +97,7 @@ class WorkerOptions:
     steals: bool = False
     memory_bytes: int | None = None
     chosen_pools: Sequence[str] = ()
+    prints_every_success: bool = False
 
     @property
     def shards_to_steal_from(self) -> list[str]:

@@ -27,7 +27,7 @@ class Deployment:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         self.producer = site.start("produce.py", self.name, code=code, **pipes)
         with log.open("w") as file:
-            command = ("-m", "django", "pgjobs_worker", "--maintain")
+            command = ("-m", "django", "pgjobs_worker", "--maintain", "--verbosity=2")
             self.worker = site.start(*command, code=code, stderr=file)
         for process in (self.producer, self.worker):
             stack.enter_context(process)

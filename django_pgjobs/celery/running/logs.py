@@ -15,7 +15,7 @@ from celery.app.log import TaskFormatter
 
 from ...utils.terminal import stop_logging_to_stderr
 from ...worker.process_changes import once, tracking_logger_changes
-from ...worker.run.log_capture import LogCapture
+from ...worker.run.log_capture import LogCapture, SkipsOutcomes
 from .. import internals
 
 #: What Celery's logging signals say about the worker's command line.
@@ -80,7 +80,7 @@ def _default_level(root: logging.Logger) -> int:
     return logging.INFO if root.level == logging.WARNING else root.level
 
 
-class _Fallback(logging.StreamHandler):  # type: ignore[type-arg]
+class _Fallback(SkipsOutcomes, logging.StreamHandler):  # type: ignore[type-arg]
     """Writes the records that none of the project's handlers takes to stderr."""
 
     def __init__(self, formatter: logging.Formatter) -> None:

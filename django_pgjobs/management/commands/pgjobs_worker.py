@@ -148,6 +148,7 @@ class Command(ServiceCommand):
             steals=options["steal"],
             memory_bytes=find_memory_per_worker(settings, options["processes"] or 1),
             chosen_pools=_list_chosen_pools(options),
+            prints_every_success=options["verbosity"] > 1,
         )
         # --reload runs the command once on trial, only to see whether the new code loads.
         if is_trial_run():

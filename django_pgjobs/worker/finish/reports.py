@@ -21,7 +21,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from time import monotonic, thread_time
 from typing import Final
 
@@ -32,6 +32,7 @@ from ..attempts import Attempt, build_context
 from ..run.connections.cleanup import close_connections
 from ..run.outcomes.reporting import is_dead_from_interruption, log, report
 from ..watchdog import VitalThread
+from .success_lines import PERIOD, print_success_count
 
 #: The largest estimate for a handler call, in bytes, and the one for a traceback or payload file.
 _MAX_CALL_BYTES: Final = 2**20
@@ -58,6 +59,9 @@ _MAX_QUEUED: Final = 10_000
 #: The largest share of the time that is spent on extra garbage collections.
 _COLLECTION_SHARE: Final = 0.1
 
+#: A report, and the attempt to stop counting after it.
+_Entry = tuple[Callable[[], None], Attempt | None]
+
 
 @dataclass(slots=True)
 class _Call:
@@ -72,8 +76,8 @@ class ReportThread(VitalThread):
 
     def __init__(self) -> None:
         super().__init__(self._serve, name="pgjobs-reports")
-        # Each report, and the attempt to stop counting after it. None marks the end.
-        self._queued: SimpleQueue[tuple[Callable[[], None], Attempt | None] | None] = SimpleQueue()
+        # None marks the end.
+        self._queued: SimpleQueue[_Entry | None] = SimpleQueue()
         self._resumed = threading.Event()
         self._lock = threading.Lock()
         # The attempts that hold much memory or belong to a chunk, by the first of their call.
@@ -217,7 +221,7 @@ class ReportThread(VitalThread):
     def _serve(self) -> None:
         """Make the queued reports in order, and log how many had to be dropped."""
         announced = 0
-        while (entry := self._queued.get()) is not None:
+        while (entry := self._take_entry()) is not None:
             make_report, attempt = entry
             make_report()
             if attempt is not None:
@@ -231,6 +235,15 @@ class ReportThread(VitalThread):
                 log(logging.ERROR, message, dropped)
             if self._queued.empty():
                 close_connections()
+        print_success_count()
+
+    def _take_entry(self) -> _Entry | None:
+        """Wait for the next report. If the worker has gone idle, print its last count first."""
+        try:
+            return self._queued.get(timeout=PERIOD)
+        except Empty:
+            print_success_count()
+        return self._queued.get()
 
 
 def _estimate_size(attempt: Attempt, outcome: AttemptOutcome) -> int:

@@ -11,7 +11,11 @@ from ...handler.logs import AttemptLog
 from .outcomes.reporting import is_outcome_log_record
 
 
-class LogCapture(logging.Handler):
+class SkipsOutcomes:
+    """Marks a root handler of ours that ignores a success which our stderr handler gets."""
+
+
+class LogCapture(SkipsOutcomes, logging.Handler):
     """A root log handler that adds each record to the buffer of the running job.
 
     There is one handler per process, so a job that logs nothing costs nothing.

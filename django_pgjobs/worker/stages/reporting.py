@@ -5,11 +5,18 @@ from __future__ import annotations
 from ...states import Outcome
 from ...store.finish import UnsuccessfulEnding
 from ...store.monitoring.statistics import SUSPENDED
+from ..finish.success_lines import find_success_limit
 from .interface import FinishContext, RecordedAttempt
 
 
 def report(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Queue each attempt's log line and signals for the report thread."""
+    limit = find_success_limit()
+    if limit and limit.applies_early():
+        for record in recorded:
+            is_success = record.stored.outcome == Outcome.COMPLETED
+            if is_success and record.attempt.report and not limit.admit():
+                record.attempt.report = None
     for record in recorded:
         finish_context.reports.submit(record.attempt, record.stored)
 
