@@ -21,8 +21,8 @@ from .definitions.registry import registry
 from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
-from .store.maintenance.restores import advance_sequence, list_unwritten_tables
-from .store.shards.ids import FIRST_ID, advance_fence
+from .store.maintenance import restores
+from .store.shards import ids
 from .utils.parsing.tenants import may_be_hash
 
 
@@ -35,16 +35,16 @@ def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
         for alias, shard in get_shards().items():
             # A shard issues ids from FIRST_ID up, whose remainder is its number. A job that has
             # moved with its tenant keeps the id that another shard gave it.
-            is_origin = instance.id >= FIRST_ID and instance.id % MAX_SHARDS == shard.number
+            is_origin = instance.id >= ids.FIRST_ID and instance.id % MAX_SHARDS == shard.number
             if is_origin and alias != using:
                 _advance_origin(alias, instance.id)
-        advance_sequence(connections[using], "jobs_id", past=instance.id)
+        restores.advance_sequence(connections[using], "jobs_id", past=instance.id)
 
 
 def _advance_origin(alias: str, job_id: int) -> None:
     """Advance the id sequence of the shard that generated a loaded job's id, or warn."""
     try:
-        advance_sequence(connections[alias], "jobs_id", past=job_id)
+        restores.advance_sequence(connections[alias], "jobs_id", past=job_id)
     except DatabaseError:
         # The dump must load anyway. Python shows this once, not for each job.
         warnings.warn(
@@ -61,7 +61,7 @@ def _advance_origin(alias: str, job_id: int) -> None:
 def advance_fencing_tokens(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
     """Give the next attempt of a loaded job a higher token than its earlier ones."""
     if raw and instance.fence_token:
-        advance_fence(connections[using], past_token=instance.fence_token)
+        ids.advance_fence(connections[using], past_token=instance.fence_token)
 
 
 @receiver(pre_save, sender=JobPlace)
@@ -69,7 +69,7 @@ def make_room_in_group(*, instance: JobPlace, raw: bool, using: str, **kwargs: A
     """Order a group's new jobs after the loaded ones, and keep one position per job."""
     if raw:
         # A job's position is negated when it starts, so that it stays first in its group.
-        advance_sequence(connections[using], "jobs_place", past=abs(instance.place))
+        restores.advance_sequence(connections[using], "jobs_place", past=abs(instance.place))
         # Positions are renumbered on commit, so an earlier load used a different primary key.
         JobPlace.objects.using(using).filter(gate=instance.gate, job_id=instance.job_id).delete()
 
@@ -113,7 +113,7 @@ def speed_up_test_flushes(*, sender: AppConfig, using: str, **kwargs: Any) -> No
 
     def sql_flush(style: Style, tables: list[str], **options: Any) -> list[str]:
         if is_test_run() and not options.get("reset_sequences"):
-            unwritten = list_unwritten_tables(
+            unwritten = restores.list_unwritten_tables(
                 ops.connection, list(our_tables.intersection(tables))
             )
             tables = [table for table in tables if table not in unwritten]

@@ -16,7 +16,7 @@ from django.db import Error, OperationalError, connections
 from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
 from .store.outages import is_unavailable
-from .store.shards.ids import FIRST_ID, find_known_ids
+from .store.shards import ids as shard_ids
 from .utils.parsing.suggestions import suggest
 from .utils.parsing.tenants import Tenant, plain_tenant
 
@@ -160,7 +160,7 @@ def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
 
     def locate(missing: list[int]) -> dict[int, str]:
         alias = get_settings().database
-        return dict.fromkeys(find_known_ids(connections[alias], missing), alias)
+        return dict.fromkeys(shard_ids.find_known_ids(connections[alias], missing), alias)
 
     origins = {job_id: _find_origin(job_id) for job_id in ids}
     found = _search(ids, locate)
@@ -187,7 +187,7 @@ def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
 
 def _find_origin(job_id: int) -> str:
     """Return the shard that generated an id, or else the first. A job stays there unless moved."""
-    number = int(job_id) % MAX_SHARDS if int(job_id) >= FIRST_ID else 0
+    number = int(job_id) % MAX_SHARDS if int(job_id) >= shard_ids.FIRST_ID else 0
     for alias, shard in get_shards().items():
         if shard.number == number:
             return alias

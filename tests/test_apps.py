@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from django_pgjobs.utils.deferred import DEFERRED
 from tests.projects import JOBS, SETTINGS, SHOW, run
 from tests.settings import TASKS_FRAMEWORK
 
@@ -156,6 +157,24 @@ ADMIN_URLS = """
 
     urlpatterns = [path("admin/", admin.site.urls)]
 """
+DEFERRED_MODULES = {
+    f"django_pgjobs.{package}.{name}" for package, names in DEFERRED.items() for name in names
+}
+JOBS_WITH_OPTIONS = f"""{JOBS}
+    from django_pgjobs import Backoff, Breaker, JobContext, Limit
+
+    crm = Limit("crm", per_second=5)
+
+    @job(debounce=5, limits=crm, breaker=Breaker("crm"), backoff=Backoff(base=1, cap=60))
+    def sync(context: JobContext, order_id: int) -> None:
+        pass
+
+    @job(unique_for="1 hour", limits=crm, concurrency=2, on_failure=send)
+    def notify(order_id: int) -> None:
+        pass
+
+    urgent = send.using(priority=5)
+"""
 #: Each would slow down the start of every web process, command and test run.
 NOT_AT_STARTUP = (
     "celery",
@@ -165,6 +184,7 @@ NOT_AT_STARTUP = (
     "django_pgjobs.admin.common.markup",
     "django_pgjobs.admin.confirmations.base",
     "django_pgjobs.admin.jobs.search",
+    "django_pgjobs.admin.schedules.forms",
     "django_pgjobs.admin.views",
     "django_pgjobs.operations.bulk",
     "django_pgjobs.operations.actions",
@@ -174,13 +194,15 @@ NOT_AT_STARTUP = (
     "django_pgjobs.maintenance",
     "django_pgjobs.monitoring.database.findings",
     "django_pgjobs.outbox",
-    "django_pgjobs.store.maintenance.upkeep",
     "django_pgjobs.store.monitoring",
+    "django_pgjobs.store.sql",
+    "django_pgjobs.views",
     "django_pgjobs.worker",
+    *sorted(DEFERRED_MODULES),
 )
 
 
-def test_startup_urls_and_checks_import_no_admin_pages_or_unused_features(run):
+def test_startup_urls_and_checks_import_no_statements_pages_or_unused_features(run):
     program = """
         import sys
         import django
@@ -189,16 +211,74 @@ def test_startup_urls_and_checks_import_no_admin_pages_or_unused_features(run):
 
         django.setup()
         reverse("admin:django_pgjobs_activejob_act-cancel", args=[1])
-        run_checks(tags=["admin", "templates", "urls"])
-        from django_pgjobs import checks
-        checks.check_settings(), checks.check_celery_tasks(), checks.check_schedules()
+        run_checks()
         print(*sys.modules)
     """
 
-    imported = run(program, WITH_ADMIN, jobs=JOBS, urls=ADMIN_URLS)
+    imported = run(program, WITH_ADMIN, jobs=JOBS_WITH_OPTIONS, urls=ADMIN_URLS)
 
     assert {"shop.jobs", "django_pgjobs.templatetags.pgjobs_admin"} <= set(imported)
     assert [name for name in NOT_AT_STARTUP if name in imported] == []
+
+
+def test_declaring_a_task_imports_no_statements(run):
+    jobs = f"""
+        from {TASKS_FRAMEWORK} import task
+
+        @task(priority=5)
+        def pay(order_id: int) -> None:
+            pass
+    """
+
+    imported = set(run("import django, sys; django.setup(); print(*sys.modules)", jobs=jobs))
+
+    assert {"shop.jobs", "django_pgjobs.backend"} <= imported
+    assert imported & {"django_pgjobs.store.sql", *DEFERRED_MODULES} == set()
+
+
+@pytest.mark.parametrize("package", ["worker", "maintenance"])
+def test_a_process_that_runs_jobs_or_maintenance_defers_no_import(run, package):
+    # Before the setup, as in a worker's child process.
+    program = f"""
+        import sys
+        import django_pgjobs.{package}
+        loaded = set(sys.modules)
+        from django_pgjobs import *
+        assert set(sys.modules) == loaded
+        print(*loaded)
+    """
+
+    assert DEFERRED_MODULES - set(run(program)) == set()
+
+
+def test_threads_can_use_the_deferred_modules_for_the_first_time_at_once(run):
+    program = """
+        import sys
+        from concurrent.futures import ThreadPoolExecutor
+        from functools import partial
+        from threading import Barrier
+        import django
+        import django_pgjobs
+
+        django.setup()
+        from shop.jobs import send, sync
+
+        enqueues = [partial(job.prepare, 1) for job in (send, sync)] * 3
+        lookups = [partial(getattr, django_pgjobs, name) for name in django_pgjobs.__all__]
+        calls = enqueues + lookups
+        barrier = Barrier(len(calls))
+        sys.setswitchinterval(1e-5)
+
+        def call(function):
+            barrier.wait()
+            return function()
+
+        with ThreadPoolExecutor(len(calls)) as executor:
+            results = list(executor.map(call, calls))
+        print(*[prepared.row.job_name for prepared in results[: len(enqueues)]])
+    """
+
+    assert run(program, jobs=JOBS_WITH_OPTIONS) == ["shop.jobs.send", "shop.jobs.sync"] * 3
 
 
 def test_a_task_is_found_before_its_module_is_imported(run):

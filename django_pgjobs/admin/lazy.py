@@ -7,14 +7,13 @@ them through ``views``, and only while they handle a request. ``tests/test_apps.
 
 from __future__ import annotations
 
-from importlib import import_module
 from typing import TYPE_CHECKING
 
-from django.utils.functional import SimpleLazyObject
+from ..utils.deferred import DeferredModule
 
 if TYPE_CHECKING:
     from . import views
 else:
-    views = SimpleLazyObject(lambda: import_module(".views", __package__))
+    views = DeferredModule("django_pgjobs.admin.views")
 
 __all__ = ["views"]

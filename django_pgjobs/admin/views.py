@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from ..cron import dates as schedule_dates
 from ..monitoring.database import doctor
 from ..monitoring.status import disruptions
 from ..operations import actions
 from ..operations.actions import breakers, limits, queues, schedules, workers
+from ..operations.schedules import schedule_warnings, upcoming
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
@@ -24,6 +26,7 @@ from .overview import page as overview
 from .queues import detail_page as queue_detail
 from .queues import pauses as queue_pauses
 from .queues import rows as queue_list
+from .schedules import forms as schedule_forms
 from .schedules import list_page as schedule_list
 from .schedules import waiting_runs
 from .steps import actions as step_actions
@@ -56,7 +59,10 @@ __all__ = [
     "queue_pauses",
     "queue_statistics",
     "queues",
+    "schedule_dates",
+    "schedule_forms",
     "schedule_list",
+    "schedule_warnings",
     "schedules",
     "search",
     "step_actions",
@@ -67,6 +73,7 @@ __all__ = [
     "tenant_detail",
     "tenant_pages",
     "timeouts",
+    "upcoming",
     "waiting_runs",
     "worker_pages",
     "workers",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from weakref import WeakSet
 
 from django.apps import apps
@@ -32,20 +32,20 @@ from ..exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ..producer.enqueueing import enqueue_one, new_job
-from ..producer.fast_path import fast_enqueue
+from ..producer import enqueueing, fast_path, routing
 from ..producer.guards.mistakes import sync_only
 from ..producer.options import EnqueueOptions, to_model_datetime
-from ..producer.routing import on_common_shard
 from ..producer.web_requests import note_unfinished
 from ..schema.job_meta import RUN_AFTER
 from ..states import JobStatus
-from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job
 from .options import check_keys, check_paths, find_problems
 from .results import as_json_argument, find_result, new_result
 from .tasks import PgJobsTask, find_task
+
+if TYPE_CHECKING:
+    from ..store.enqueue import InsertedJob, NewJob
 
 logger = logging.getLogger("django_pgjobs.backend")
 
@@ -106,7 +106,7 @@ class PgJobsBackend(BaseTaskBackend):
         self.validate_task(task)
         arguments = {"args": as_json_argument(list(args)), "kwargs": as_json_argument(kwargs)}
         job = self._row(task, arguments)
-        with on_common_shard([job]):
+        with routing.on_common_shard([job]):
             write = self._write if job.idempotency_key is None else self._write_unique
             return write(task, job, arguments)
 
@@ -116,9 +116,9 @@ class PgJobsBackend(BaseTaskBackend):
         """Insert the job of a task without a unique key, and send ``task_enqueued``."""
         # Commit together with what the receivers write, so no worker starts before they have run.
         around_all = partial(transaction.atomic, using=get_connection().alias, savepoint=False)
-        with fast_enqueue(job, around_all=around_all) as written:
+        with fast_path.fast_enqueue(job, around_all=around_all) as written:
             # The job has no idempotency or unique key, so it is always inserted.
-            inserted = cast(InsertedJob, written)
+            inserted = cast("InsertedJob", written)
             result = new_result(
                 task,
                 inserted.id,
@@ -135,7 +135,7 @@ class PgJobsBackend(BaseTaskBackend):
         """Like ``_write``, but return the existing task's result if the job is a duplicate."""
         # With a savepoint, so that a refusal such as a quota's leaves the caller's block usable.
         with transaction.atomic(using=get_connection().alias):
-            handle = enqueue_one(job)
+            handle = enqueueing.enqueue_one(job)
             if not handle.created:
                 return _existing_result(task, handle.id)
             result = _brief_result(task, handle.id, arguments)
@@ -176,7 +176,7 @@ class PgJobsBackend(BaseTaskBackend):
             queue=task.queue_name, priority=int(task.priority), at=task.run_after
         )
         run_after = task.run_after.isoformat() if task.run_after else None
-        return new_job(definition, options, arguments, {RUN_AFTER: run_after})
+        return enqueueing.new_job(definition, options, arguments, {RUN_AFTER: run_after})
 
     @shared_exceptions()
     def get_result(self, result_id: str) -> TaskResult[..., Any]:

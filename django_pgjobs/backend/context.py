@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 from uuid import NAMESPACE_URL, uuid5
 
 from django.core.exceptions import ImproperlyConfigured
 
 from ..adapters.compat import TaskContext
 from ..handler.context import JobContext
-from ..store.gates.dependencies import EndedParent
+
+if TYPE_CHECKING:
+    from ..store.gates.dependencies import EndedParent
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

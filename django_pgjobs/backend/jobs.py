@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from datetime import timedelta
 from inspect import iscoroutinefunction
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 from asgiref.sync import sync_to_async
@@ -36,13 +36,15 @@ from ..handler.errors import MAX_TRACEBACK, class_path, format_traceback
 from ..handler.refusals import with_restart_advice
 from ..outcomes import Cancel, raise_if_outcome
 from ..states import FINAL, JobStatus, Outcome
-from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
 from .context import PgJobsTaskContext
 from .logs import logged_as_cancelled, logged_with_mask
 from .options import resolve_options
 from .results import as_json_argument, find_result, running_result
 from .tasks import job_name_for_task
+
+if TYPE_CHECKING:
+    from ..store.maintenance.upkeep import ReapedAttempt
 
 logger = logging.getLogger("django_pgjobs.backend")
 

@@ -21,9 +21,9 @@ from ..adapters.compat import (
 from ..arguments.payloads import allowing_nul, is_erased
 from ..arguments.safe_text import may_have_safe_text, with_safe_text
 from ..definitions.privacy.encryption import arguments_with_safe_text
+from ..handler import results
 from ..handler.context import JobContext, claimed_meta
 from ..handler.errors import class_path
-from ..handler.results import decode_result, stored_result
 from ..outcomes import Cancel
 from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER, SAFE_RESULT
 from ..shards import ask_for
@@ -160,7 +160,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         finished_at=getattr(job, "completed_at", None),
     )
     if status == TaskResultStatus.SUCCESSFUL:
-        value = decode_result(job.id, stored_result(job))
+        value = results.decode_result(job.id, results.stored_result(job))
         if positions := (job.meta or {}).get(SAFE_RESULT):
             with allowing_nul():
                 value = with_safe_text(value, positions)

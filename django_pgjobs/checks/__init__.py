@@ -286,6 +286,9 @@ def check_waiting_jobs(
     databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn of waiting jobs that this code can't run."""
+    # Most commands check no database, and shouldn't pay for importing the statements.
+    if not databases:
+        return []
     from .waiting_jobs import find_warnings  # noqa: PLC0415
 
     return [

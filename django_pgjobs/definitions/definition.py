@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from datetime import timedelta
-from typing import Any, ClassVar, Final, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from ..arguments.builders import by_name_option
 from ..arguments.codec import Typed
@@ -33,7 +33,6 @@ from ..arguments.task_arguments import PARAMETERS
 from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
 from ..handler.lifecycle import Lifecycle
-from ..store.enqueue import KeyPolicy
 from ..utils.parsing import convert_durations, make_plain, plain
 from ..utils.parsing.suggestions import suggest
 from .gates.breakers import Breaker, RetryBudget, normalize_breaker, normalize_budget
@@ -56,6 +55,9 @@ from .validation import (
     priority_problems,
     queue_problems,
 )
+
+if TYPE_CHECKING:
+    from ..store.job_rows import KeyPolicy
 
 __all__ = [
     "IMPLIED_LIMITS",
@@ -135,7 +137,6 @@ class JobDefinition:
     signature: inspect.Signature = dataclasses.field(init=False)
     #: The schema or else the handler: its annotations describe the arguments.
     receiver: Callable[..., Any] = dataclasses.field(init=False, repr=False)
-    key_policy: KeyPolicy | None = dataclasses.field(init=False, repr=False)
     _takes_default_timeout: bool = dataclasses.field(init=False, repr=False)
     # The names of the parameters if all can be passed by keyword, and if all can by position.
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
@@ -177,8 +178,8 @@ class JobDefinition:
         object.__setattr__(self, "group_by", normalize_names(self.group_by))
         object.__setattr__(self, "encrypt", encrypt_option(self.encrypt))
         object.__setattr__(self, "redact", normalize_names(self.redact))
-        object.__setattr__(self, "key_policy", build_key_policy(self))
-        is_implied = self.unique_by is None and self.key_policy is not None
+        needs_key = self.debounce is not None or self.unique_for is not None
+        is_implied = self.unique_by is None and needs_key
         object.__setattr__(self, "has_implied_key", is_implied)
         if self.unique_by is not None or is_implied:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
@@ -200,6 +201,11 @@ class JobDefinition:
     def names(self) -> tuple[str, ...]:
         """Every name that its jobs may be stored under, the current one first."""
         return (self.name, *self.former_names)
+
+    @property
+    def key_policy(self) -> KeyPolicy | None:
+        """How an enqueue treats a duplicate. None returns the unfinished job as it is."""
+        return build_key_policy(self)
 
     @property
     def effective_timeout(self) -> timedelta | None:

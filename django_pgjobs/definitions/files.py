@@ -37,7 +37,7 @@ from django.core.files.storage import Storage, storages
 from ..arguments.payloads import encode
 from ..conf import get_settings, get_shards
 from ..exceptions import PayloadTooLarge, StorageUnavailable, UndecodablePayload
-from ..store.installation import ROUTE_DIGITS, Installation, read_installation
+from ..store import installation as installations
 from .definition import JobDefinition
 
 FILE: Final = "$file"
@@ -184,7 +184,7 @@ def _find_routes_to_servers(server_ids: tuple[str, ...], names: set[str]) -> set
     yesterday = datetime.now(UTC).date() - timedelta(days=1)
     routes = set()
     for name in names | list_files(since=yesterday):
-        after_route_id = _base_name(name)[ROUTE_DIGITS:]
+        after_route_id = _base_name(name)[installations.ROUTE_DIGITS :]
         if after_route_id.startswith(server_ids):
             routes.add(_route_id(name))
     return routes
@@ -229,19 +229,19 @@ def _new_stem() -> str:
 
 
 def _route_id(name: str) -> str:
-    return _base_name(name)[:ROUTE_DIGITS]
+    return _base_name(name)[: installations.ROUTE_DIGITS]
 
 
 def _base_name(name: str) -> str:
     return name.rpartition("/")[2]
 
 
-def _installations(*, fresh: bool = False) -> Iterator[Installation]:
+def _installations(*, fresh: bool = False) -> Iterator[installations.Installation]:
     """Yield the ids of each shard that can be reached. ``fresh`` bypasses their cache."""
     for alias in get_shards():
         # Skipping a shard is safe: a file that isn't recognized as ours is only kept for longer.
         with suppress(psycopg.Error, ImproperlyConfigured):
-            yield read_installation(alias, fresh=fresh)
+            yield installations.read_installation(alias, fresh=fresh)
 
 
 def _read(file: PayloadFile) -> bytes | None:

@@ -25,9 +25,9 @@ from django.conf import settings
 
 from ..cron.day_fields import refuse_ambiguous_days
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
-from ..store.breakers import DeclaredBreaker
-from ..store.gates.admission import DeclaredLimit
-from ..store.gates.hooks import DeclaredHook
+from ..store import breakers as stored_breakers
+from ..store.gates import admission
+from ..store.gates import hooks as stored_hooks
 from ..utils.parsing.suggestions import nearest
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
@@ -232,14 +232,15 @@ class Registry:
         if not definition.limits:
             return
         other_limits = {
-            limit.name: (limit.declared, other.name)
+            limit.name: (limit, other.name)
             for other in self._declared()
             for limit in other.limits
             if other.name != definition.name
         }
         for limit in definition.limits:
-            other_values, other_job = other_limits.get(limit.name, (limit.declared, ""))
-            if other_values != limit.declared:
+            other_limit, other_job = other_limits.get(limit.name, (limit, ""))
+            # Equal limits need no stored values, which would import the store.
+            if other_limit != limit and other_limit.declared != limit.declared:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other_job!r} declare the limit {limit.name!r} with "
                     "different values. Create one Limit and pass it to both."
@@ -287,14 +288,14 @@ class Registry:
             raise UnknownJob(self.explain_missing(name))
         return definition
 
-    def breakers(self) -> list[DeclaredBreaker]:
+    def breakers(self) -> list[stored_breakers.DeclaredBreaker]:
         """Return the breakers that jobs declare, each with its jobs."""
         jobs: defaultdict[Breaker, list[str]] = defaultdict(list)
         for definition in self:
             if definition.breaker is not None:
                 jobs[definition.breaker] += definition.names
         return [
-            DeclaredBreaker(
+            stored_breakers.DeclaredBreaker(
                 name=breaker.name,
                 job_names=names,
                 failure_ratio=breaker.failure_ratio,
@@ -306,11 +307,11 @@ class Registry:
             for breaker, names in jobs.items()
         ]
 
-    def limits(self) -> list[DeclaredLimit]:
+    def limits(self) -> list[admission.DeclaredLimit]:
         """Return the limits that jobs declare, each once."""
         return list({limit.name: limit.declared for job in self for limit in job.limits}.values())
 
-    def hooks(self, *, queue: str, max_attempts: int) -> list[DeclaredHook]:
+    def hooks(self, *, queue: str, max_attempts: int) -> list[stored_hooks.DeclaredHook]:
         """Return each job's ``on_failure`` hook, with the given defaults for unset options."""
         return [
             _declared_hook(name, job.on_failure, queue=queue, max_attempts=max_attempts)
@@ -365,10 +366,10 @@ class Registry:
 
 def _declared_hook(
     job_name: str, hook: JobDefinition | None, *, queue: str, max_attempts: int
-) -> DeclaredHook:
+) -> stored_hooks.DeclaredHook:
     if hook is None:
-        return DeclaredHook(job_name=job_name)
-    return DeclaredHook(
+        return stored_hooks.DeclaredHook(job_name=job_name)
+    return stored_hooks.DeclaredHook(
         job_name=job_name,
         hook_name=hook.name,
         # The arguments that the hook inherits, or None for all.

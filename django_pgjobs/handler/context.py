@@ -21,27 +21,26 @@ from asgiref.sync import sync_to_async
 
 from ..arguments.payloads import decode_stored
 from ..conf import get_settings
-from ..definitions.schedules.slots import ScheduledSlot, read_scheduled_slot
+from ..definitions.schedules import slots
 from ..definitions.tenancy.keys import read_stored_tenant_key, resolve_tenant_key
 from ..exceptions import StepError
 from ..schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_meta, read_meta_entry
 from ..shards import on_shard
-from ..store.gates.dependencies import EndedParent
 from ..utils.parsing.tenants import TenantKey
-from .cursors import load_cursor, store_cursor
-from .encryption import LOG, should_encrypt_values
+from . import cursors, encryption, persistence, results
+from . import output as outputs
+from . import progress as reports
 from .logs import AttemptLog
-from .output import START, Output, OutputSink, Section
-from .persistence import retry_through_outage
-from .progress import Progress, evaluate_text
 from .queued_mail import QueuedMail, forget_mail
 from .reruns import RerunState
-from .results import load_parents
-from .steps.journal import Journal
+from .steps import journal, values
 from .steps.methods import BaseJobContext
-from .steps.values import name_problem
 from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
 from .uids import derive_uid
+
+if TYPE_CHECKING:
+    from ..definitions.schedules.slots import ScheduledSlot
+    from ..store.gates.dependencies import EndedParent
 
 
 class StopReason(IntEnum):
@@ -137,21 +136,21 @@ class JobContext(BaseJobContext):
     _stopping: threading.Event | None = None
 
     # The latest progress report, which the heartbeat stores.
-    _progress: Progress | None = None
+    _progress: reports.Progress | None = None
     # The part of the worker that stores live output. _output passes this attempt's text to it.
-    _sink: OutputSink | None = field(default=None, repr=False)
+    _sink: outputs.OutputSink | None = field(default=None, repr=False)
     # In tests, run_jobs() has no heartbeat thread, so it sets this function to do that work.
     # It is called whenever the handler reports progress or reads is_cancelled.
     _relay: Callable[[], None] | None = field(default=None, repr=False, compare=False)
-    _output: Output | None = field(default=None, repr=False)
+    _output: outputs.Output | None = field(default=None, repr=False)
     # The job isn't retried if its attempt ends with this very exception.
     _final_error: BaseException | None = field(default=None, repr=False)
 
     # The *journal* tracks the job's steps. It is created on first use, because a job with a
     # journal counts as a workflow.
-    _journal: Journal | None = field(default=None, repr=False)
+    _journal: journal.Journal | None = field(default=None, repr=False)
     # Tests set this to create a journal with hooks.
-    _new_journal: Callable[[JobContext], Journal] | None = field(
+    _new_journal: Callable[[JobContext], journal.Journal] | None = field(
         default=None, repr=False, compare=False
     )
     # Whether the job had steps when it was claimed.
@@ -174,9 +173,9 @@ class JobContext(BaseJobContext):
     def __dir__(self) -> list[str]:
         return [name for name in object.__dir__(self) if name not in _HIDDEN]
 
-    def _open_journal(self) -> Journal:
+    def _open_journal(self) -> journal.Journal:
         if self._journal is None:
-            new_journal = self._new_journal or Journal
+            new_journal = self._new_journal or journal.Journal
             self._journal = new_journal(self)
         return self._journal
 
@@ -193,7 +192,7 @@ class JobContext(BaseJobContext):
         Raises:
             TypeError: The text is not a string.
         """
-        text = text if type(text) is str else evaluate_text(text, "Output")
+        text = text if type(text) is str else reports.evaluate_text(text, "Output")
         self._timeout_extension.note_progress()
         if (section := self._section()) and (output := self._open_output()):
             output.write(section, text)
@@ -214,14 +213,14 @@ class JobContext(BaseJobContext):
             output.discard(section)
             if self._journal and not section.in_step:
                 for position in list(self._journal.failed_positions):
-                    output.discard(Section(position, in_step=True))
+                    output.discard(outputs.Section(position, in_step=True))
 
-    def _section(self) -> Section | None:
+    def _section(self) -> outputs.Section | None:
         if self._journal is None:
-            return START
+            return outputs.START
         return self._journal.section(is_foreign_thread=self._is_foreign_thread())
 
-    def _open_output(self) -> Output | None:
+    def _open_output(self) -> outputs.Output | None:
         return self._output or open_output(self)
 
     def _is_foreign_thread(self) -> bool:
@@ -242,7 +241,7 @@ class JobContext(BaseJobContext):
             StepError: A name is invalid.
         """
         for name in names:
-            if problem := name_problem(name):
+            if problem := values.name_problem(name):
                 raise StepError(problem)
         self._skipped_steps += names
         if not names:
@@ -264,7 +263,7 @@ class JobContext(BaseJobContext):
             ValueError: A number is not finite, or exceeds 10^15.
         """
         if self._progress is None:
-            self._progress = Progress()
+            self._progress = reports.Progress()
         if self._progress.update(current, total, message):
             self._timeout_extension.note_progress()
         if self._relay:
@@ -303,7 +302,9 @@ class JobContext(BaseJobContext):
             LeaseLost: This attempt lost its lease. Another attempt is running or has run the job.
         """
         with on_shard(self.database):
-            return retry_through_outage(self, lambda: load_cursor(self.id, self._fence_token))
+            return persistence.retry_through_outage(
+                self, lambda: cursors.load_cursor(self.id, self._fence_token)
+            )
 
     def save_cursor(self, value: Any) -> None:
         """Save a checkpoint from which a later attempt can resume.
@@ -321,12 +322,12 @@ class JobContext(BaseJobContext):
         """
 
         def store() -> None:
-            store_cursor(self.id, self._fence_token, value, encrypts=encrypts_values(self))
+            cursors.store_cursor(self.id, self._fence_token, value, encrypts=encrypts_values(self))
 
         # A retry resumes after the mail so far, so an equal mail that it sends is a new one.
         forget_mail(self)
         with on_shard(self.database):
-            retry_through_outage(self, store)
+            persistence.retry_through_outage(self, store)
         self._has_saved_progress = True
         self._timeout_extension.note_progress()
 
@@ -341,7 +342,7 @@ class JobContext(BaseJobContext):
     @property
     def slot(self) -> ScheduledSlot | None:
         """The scheduled time for which a cron schedule enqueued the job; None for other jobs."""
-        return read_scheduled_slot(
+        return slots.read_scheduled_slot(
             self._meta, tenant_id=self.tenant_id, shard=self._shard, created_us=self._created_us
         )
 
@@ -361,7 +362,9 @@ class JobContext(BaseJobContext):
             LookupError: One of the jobs was redriven and hasn't finished, or has been deleted.
         """
         with on_shard(self.database):
-            return load_parents(self.id, predecessor=read_meta_entry(self._meta, PREDECESSOR))
+            return results.load_parents(
+                self.id, predecessor=read_meta_entry(self._meta, PREDECESSOR)
+            )
 
     async def aparents(self) -> list[EndedParent]:
         """Async version of ``parents``."""
@@ -408,7 +411,7 @@ def start_timeouts(
     if timeout is not None:
         context._deadline = monotonic() + timeout.total_seconds()
     if progress_timeout is not None:
-        context._progress = Progress(progress_timeout.total_seconds())
+        context._progress = reports.Progress(progress_timeout.total_seconds())
 
 
 def mark_cancelled(context: JobContext) -> None:
@@ -426,7 +429,7 @@ def has_seen_stop(context: JobContext) -> bool:
     return context._has_seen_stop
 
 
-def reported_progress(context: JobContext) -> Progress | None:
+def reported_progress(context: JobContext) -> reports.Progress | None:
     """Return the progress that the handler has reported."""
     return context._progress
 
@@ -435,12 +438,12 @@ _open_output_lock: Final = threading.Lock()
 
 
 @uninterruptible
-def open_output(context: JobContext) -> Output | None:
+def open_output(context: JobContext) -> outputs.Output | None:
     """Return the attempt's output, created on first use. None if it has no worker to store it."""
     with _open_output_lock:
         if context._output is None and context._sink is not None:
             key = context.id, context._fence_token
-            context._output = Output(
+            context._output = outputs.Output(
                 context._sink, key, context.claims, encrypts=encrypts_values(context)
             )
     return context._output
@@ -476,13 +479,13 @@ def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
     captured = captured_log(context)
     text = None if captured is None else captured.text(has_failed=has_failed)
     if text and encrypts_values(context):
-        return LOG.dumps(context.id, text)
+        return encryption.LOG.dumps(context.id, text)
     return text
 
 
 def encrypts_values(context: JobContext) -> bool:
     """Return whether the attempt's result, cursor, output and log are encrypted."""
-    return should_encrypt_values(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
+    return encryption.should_encrypt_values(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
 
 
 def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:

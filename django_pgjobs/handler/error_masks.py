@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date
 from decimal import Decimal
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, quote_plus
 from uuid import UUID
 from weakref import WeakKeyDictionary
@@ -25,9 +25,11 @@ from ..definitions.definition import JobDefinition
 from ..definitions.files import FILE_MARK, referenced_files
 from ..definitions.privacy.encryption import decrypt_arguments, encrypted_names, has_encrypted
 from ..definitions.privacy.protection import names_to_encrypt
-from ..store.claim import ClaimedJob
 from .context import JobContext
 from .errors import MAX_TRACEBACK, storable, whole_traceback
+
+if TYPE_CHECKING:
+    from ..store.claim import ClaimedJob
 
 #: Shorter values would match status codes and ordinary words.
 _SHORTEST: Final = 4

@@ -24,8 +24,8 @@ from asgiref.sync import sync_to_async
 
 from ..outcomes import find_suspension
 from ..states import Outcome
-from .shutdowns import signal_exit_codes, wait_for_stop_signal
-from .steps.unreached import may_have_unreached_steps, report_unreached_steps
+from . import shutdowns
+from .steps import unreached
 
 if TYPE_CHECKING:
     from ..definitions.definition import JobDefinition
@@ -59,24 +59,30 @@ class Lifecycle:
             context._journal.settle(error)
         # In a replay, check that the handler hasn't returned before a step that is unfinished.
         if context.claims > 1 and self._may_have_missed_step(context, error):
-            report_unreached_steps(context)
+            unreached.report_unreached_steps(context)
         if error is not None and not self.is_external:
             # If a stop signal may have caused the error, give it time to reach the worker too.
-            wait_for_stop_signal(context, error)
+            shutdowns.wait_for_stop_signal(context, error)
 
     async def aafter_call(self, context: JobContext, error: BaseException | None) -> None:
         """Async version of ``after_call``."""
         if context._journal is not None:
             await context._journal.asettle(error)
         if context.claims > 1 and self._may_have_missed_step(context, error):
-            await sync_to_async(report_unreached_steps)(context)
+            await sync_to_async(unreached.report_unreached_steps)(context)
         # Use a thread only if there is something to wait for.
-        if error is not None and not self.is_external and signal_exit_codes(context, error):
-            await asyncio.to_thread(wait_for_stop_signal, context, error)
+        if (
+            error is not None
+            and not self.is_external
+            and shutdowns.signal_exit_codes(context, error)
+        ):
+            await asyncio.to_thread(shutdowns.wait_for_stop_signal, context, error)
 
     def _may_have_missed_step(self, context: JobContext, error: BaseException | None) -> bool:
         """Return whether the handler may have returned without reaching an unfinished step."""
-        return error is None and not self.is_external and may_have_unreached_steps(context)
+        return (
+            error is None and not self.is_external and unreached.may_have_unreached_steps(context)
+        )
 
     def handled_error(self, context: JobContext) -> BaseException | None:
         """Return the step's failure that made the handler return Retry, Snooze or Cancel, if any.

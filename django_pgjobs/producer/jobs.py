@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import (
@@ -24,29 +23,23 @@ from typing import (
 )
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
-from django.db import connections
 
 from ..adapters.type_variables import TypeVar
-from ..arguments.payloads import describe_invalid_arguments, encode_payload
-from ..conf import get_settings
+from ..arguments.payloads import describe_invalid_arguments
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
-from ..exceptions import InvalidOption, InvalidPayload, JobNotFound
+from ..exceptions import InvalidOption, InvalidPayload
 from ..handler.context import JobContext
-from ..shards import ask_for
-from ..store.enqueue import NewJob
-from ..store.keys import find_by_key
 from ..utils.parsing import plain_label, short_repr
-from .batches import write_batch
-from .enqueueing import enqueue_all, enqueue_one, new_job
+from . import batches, enqueueing, meta, routing, tenants
 from .guards import spellings
 from .guards.mistakes import sync_only
-from .handles.enqueued import Batch, EnqueuedJob, get_job
-from .keys.origins import noting_async_caller
-from .meta import meta_with_lineage
+from .keys import finding, origins
 from .options import NO_OPTIONS, EnqueueOptions, EnqueueValues, option_for
-from .routing import on_common_shard
-from .tenants import choose_tenant, with_members_tenant
+
+if TYPE_CHECKING:
+    from ..store.enqueue import NewJob
+    from .handles.enqueued import Batch, EnqueuedJob
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True, default=Any)
@@ -89,7 +82,7 @@ class JobRequest(Generic[P, R_co]):
             InvalidPayload: the arguments don't match the handler, or cannot be stored.
         """
         arguments = self._bind(args, kwargs)
-        row = new_job(self.definition, self.options, arguments)
+        row = enqueueing.new_job(self.definition, self.options, arguments)
         has_explicit_tenant = (
             self.options.tenant is not None or self.definition.tenant_by is not None
         )
@@ -115,7 +108,7 @@ class JobRequest(Generic[P, R_co]):
                 Nothing was written; the transaction is usable.
         """
         arguments = self._bind(args, kwargs)
-        return enqueue_one(new_job(self.definition, self.options, arguments))
+        return enqueueing.enqueue_one(enqueueing.new_job(self.definition, self.options, arguments))
 
     @overload
     async def aenqueue(
@@ -127,7 +120,7 @@ class JobRequest(Generic[P, R_co]):
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
-        with noting_async_caller(self.definition):
+        with origins.noting_async_caller(self.definition):
             return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
 
     @overload
@@ -149,7 +142,7 @@ class JobRequest(Generic[P, R_co]):
             ShardUnavailable: a shard is down, and no other has the job. Any shard may have it,
                 whatever its tenant.
         """
-        return find_unique(self.definition, self.options, key)
+        return finding.find_unique(self.definition, self.options, key)
 
     @overload
     async def afind(self: JobRequest[P, Awaitable[T]], /, **key: Any) -> EnqueuedJob[T] | None: ...
@@ -159,7 +152,7 @@ class JobRequest(Generic[P, R_co]):
 
     async def afind(self, /, **key: Any) -> EnqueuedJob | None:
         """Call ``find`` from async code."""
-        job = await sync_to_async(find_unique)(self.definition, self.options, key)
+        job = await sync_to_async(finding.find_unique)(self.definition, self.options, key)
         if job is not None:
             await job._aload_result()  # noqa: SLF001
         return job
@@ -260,7 +253,7 @@ def enqueue_copy(
     definition = registry.get(name)
     checked = NO_OPTIONS.changed(**options)
     bound = definition.bind_again(arguments_by_name(name, arguments), stored)
-    return enqueue_one(new_job(definition, checked, bound))
+    return enqueueing.enqueue_one(enqueueing.new_job(definition, checked, bound))
 
 
 @sync_only()
@@ -276,7 +269,7 @@ def enqueue_many(jobs: Iterable[PreparedJob]) -> list[EnqueuedJob]:
     Raises:
         TypeError: a job is not a result of ``prepare``. Nothing was written.
     """
-    return enqueue_all([_row_to_enqueue(prepared) for prepared in jobs])
+    return enqueueing.enqueue_all([_row_to_enqueue(prepared) for prepared in jobs])
 
 
 @sync_only()
@@ -316,8 +309,8 @@ def enqueue_batch(
         for prepared, wants in ((on_success, "success"), (on_failure, "failure"), (always, "end"))
         if prepared is not None
     ]
-    with on_common_shard([*rows, *(row for row, _ in callbacks)]):
-        return write_batch(name, rows, callbacks)
+    with routing.on_common_shard([*rows, *(row for row, _ in callbacks)]):
+        return batches.write_batch(name, rows, callbacks)
 
 
 def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
@@ -335,65 +328,14 @@ def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[st
 def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
     """Return a callback's row. Unless it names its own tenant, it may get that of the members."""
     row = _row_to_enqueue(prepared)
-    return row if prepared._names_tenant else with_members_tenant(members, row)  # noqa: SLF001
+    if prepared._names_tenant:  # noqa: SLF001
+        return row
+    return tenants.with_members_tenant(members, row)
 
 
 def _row_to_enqueue(prepared: PreparedJob) -> NewJob:
     """Return a prepared job's row, linked to the workflow that is enqueueing it, if any."""
     if isinstance(prepared, PreparedJob):
-        meta = meta_with_lineage(prepared.row.meta)
-        return prepared.row if meta == prepared.row.meta else replace(prepared.row, meta=meta)
+        linked = meta.meta_with_lineage(prepared.row.meta)
+        return prepared.row if linked == prepared.row.meta else replace(prepared.row, meta=linked)
     raise TypeError(f"Expected the result of my_job.prepare(…), not {short_repr(prepared)}.")
-
-
-# Find a job by its unique key.
-
-
-def find_unique(
-    definition: JobDefinition, options: EnqueueOptions, arguments: dict[str, Any]
-) -> EnqueuedJob | None:
-    """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
-    key = options.idempotency_key or _key_from_arguments(definition, arguments)
-    tenant = int(choose_tenant(definition, options.tenant, arguments))
-
-    def find() -> EnqueuedJob | None:
-        for name in definition.names:
-            # Only the name, tenant and key matter.
-            job = NewJob(
-                job_name=name,
-                queue="",
-                tenant_id=tenant,
-                priority=0,
-                payload="{}",
-                payload_version=1,
-                max_attempts=1,
-            )
-            job.idempotency_key = key
-            job.key_policy = definition.key_policy
-            if job_id := find_by_key(connections[get_settings().database], job):
-                # A unique_for period can outlast its job's row in the history.
-                with suppress(JobNotFound):
-                    return get_job(job_id)
-        return None
-
-    # Any shard may have it: its queue is unknown, and its tenant may be moving. So ask each
-    # shard, with 0 for the unknown job id.
-    return ask_for(0, find)
-
-
-def _key_from_arguments(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
-    if definition.unique_by is None:
-        raise InvalidOption(
-            f"find() needs a key: declare {definition.name} with unique_by, or pass "
-            "idempotency_key to using()."
-        )
-    if definition.tenant_by not in set(definition.unique_by):
-        arguments = {name: arguments[name] for name in arguments if name != definition.tenant_by}
-    if arguments.keys() != set(definition.unique_by):
-        raise InvalidPayload(
-            f"find() takes the unique_by arguments of {definition.name}, which are "
-            f"{list(definition.unique_by)}, not {list(arguments)}."
-        )
-    limit = get_settings().max_stored_payload_bytes
-    stored = definition.storable(arguments)
-    return definition.derive_unique_key(encode_payload(stored, max_bytes=limit))

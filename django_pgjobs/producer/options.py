@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from typing import Any, Final, Literal, TypeAlias, TypedDict, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypedDict, get_args
 
 from django.conf import settings
 from django.utils import timezone
@@ -19,7 +19,7 @@ from ..adapters.task_objects import TaskResult, is_task_result
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..exceptions import InvalidOption
-from ..store.gates.dependencies import Dependency
+from ..store.gates import dependencies as links
 from ..utils.parsing import (
     Duration,
     ParseError,
@@ -33,7 +33,11 @@ from ..utils.parsing import (
 from ..utils.parsing.suggestions import SYNONYMS
 from ..utils.parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
 from .guards.spellings import suggest_option
-from .handles.enqueued import Batch, EnqueuedJob
+from .handles import enqueued
+
+if TYPE_CHECKING:
+    from ..store.gates.dependencies import Dependency
+    from .handles.enqueued import Batch, EnqueuedJob
 
 MAX_KEY_BYTES: Final = 255
 
@@ -181,7 +185,7 @@ class EnqueueOptions:
         }
         if "tags" in changes:
             changes["tags"] = _tuple_of_tags(changes["tags"])
-        if isinstance(changes.get("batch"), Batch):
+        if "batch" in changes and isinstance(changes["batch"], enqueued.Batch):
             changes["batch"] = changes["batch"].id
         for name in _REQUIRED_OUTCOMES.keys() & changes.keys():
             changes[name] = _dependencies(name, changes[name])
@@ -281,14 +285,15 @@ def _dependency(name: str, parent: Any) -> Dependency:
             parent = parse_id(parent)
         except ParseError as error:
             raise InvalidOption(f"{name}: {error}") from None
-    parent_id = parent.id if isinstance(parent, EnqueuedJob | Batch) else plain(parent)
+    is_handle = isinstance(parent, enqueued.EnqueuedJob | enqueued.Batch)
+    parent_id = parent.id if is_handle else plain(parent)
     if type(parent_id) is not int or parent_id not in _VALID_IDS:
         raise InvalidOption(
             f"{name} takes the result of enqueue() or enqueue_batch(), a job id, or a list of "
             f"them, not {short_repr(parent)}."
         )
-    return Dependency(
-        parent_id, is_batch=isinstance(parent, Batch), wants=_REQUIRED_OUTCOMES[name]
+    return links.Dependency(
+        parent_id, is_batch=isinstance(parent, enqueued.Batch), wants=_REQUIRED_OUTCOMES[name]
     )
 
 

@@ -8,17 +8,24 @@ private functions here decide when a reload is safe.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from django import template
 from django.core.exceptions import SynchronousOnlyOperation
 
 from ..adapters.task_objects import TaskResult
 from ..exceptions import JobNotFound, ShardUnavailable
-from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job, unwrap_job_id
+from ..producer.handles import enqueued
 from ..producer.web_requests import find_request_record
+from ..utils.deferred import DeferredModule
 from ..utils.parsing import parse_id
-from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
+
+# Django imports every tag library for its checks, and for any template.
+if TYPE_CHECKING:
+    from .. import views
+    from ..producer.handles.enqueued import Batch, EnqueuedJob
+else:
+    views = DeferredModule("django_pgjobs.views")
 
 register = template.Library()
 
@@ -49,17 +56,20 @@ def job_progress(
     handle: EnqueuedJob | Batch | TaskResult | int | str
     try:
         # A task result has the same id as its job, but different statuses.
-        handle = job if isinstance(job, EnqueuedJob | Batch) else get_job(unwrap_job_id(job))
-        progress = progress_shown(handle)
+        if isinstance(job, enqueued.EnqueuedJob | enqueued.Batch):
+            handle = job
+        else:
+            handle = enqueued.get_job(enqueued.unwrap_job_id(job))
+        progress = views.progress_shown(handle)
     except JobNotFound:
         return {}
     except ShardUnavailable:
         # The script polls through the outage.
         handle = job
-        progress = ShownProgress("waiting")
+        progress = views.ShownProgress("waiting")
     values = _script_context(context, handle, has_ended=progress.has_ended)
     query = values["reload_query"] if reload else "?reload=0"
-    return {"progress": progress, "url": progress_url(handle) + query, **values}
+    return {"progress": progress, "url": views.progress_url(handle) + query, **values}
 
 
 @register.inclusion_tag("pgjobs/output.html", takes_context=True)
@@ -73,14 +83,14 @@ def job_output(
     if job is None:
         return {}
     try:
-        output = get_job(unwrap_job_id(job)).read_output()
+        output = enqueued.get_job(enqueued.unwrap_job_id(job)).read_output()
     except JobNotFound:
         return {}
     except (SynchronousOnlyOperation, ShardUnavailable):
         # An async view renders in the event loop. In both cases, the script loads the text.
         output = None
     values = _script_context(context, job, has_ended=bool(output and output.is_finished))
-    return {"output": output, "url": output_url(job), **values}
+    return {"output": output, "url": views.output_url(job), **values}
 
 
 def _script_context(context: template.Context, job: object, *, has_ended: bool) -> dict[str, Any]:
@@ -104,7 +114,7 @@ def _script_context(context: template.Context, job: object, *, has_ended: bool) 
         "is_page_load": may_refresh and _is_page_load(request),
         # For the bars above this one, which have already been rendered.
         "stops_reloads": shows_job_enqueued_here and _is_page_load(request),
-        "refresh_every": REFRESH_EVERY,
+        "refresh_every": views.REFRESH_EVERY,
         # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
     }
@@ -116,8 +126,8 @@ def _was_unfinished(request: object, job: object) -> bool:
     The rest of the page then shows it as unfinished, so the tag must still announce its end.
     """
     record = find_request_record(request)
-    shown_id = parse_id(unwrap_job_id(job))
-    is_own = record.has_enqueued(shown_id, is_batch=isinstance(job, Batch))
+    shown_id = parse_id(enqueued.unwrap_job_id(job))
+    is_own = record.has_enqueued(shown_id, is_batch=isinstance(job, enqueued.Batch))
     return is_own or shown_id in record.unfinished_ids
 
 
@@ -127,8 +137,8 @@ def _record_shown_job(request: object, job: object) -> bool:
     Return whether this request has enqueued any of the jobs or batches that the page shows so far.
     """
     record = find_request_record(request)
-    shown_id = parse_id(unwrap_job_id(job))
-    if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
+    shown_id = parse_id(enqueued.unwrap_job_id(job))
+    if record.has_enqueued(shown_id, is_batch=isinstance(job, enqueued.Batch)):
         record.shows_own_job = True
     # A handle's ``created`` is true if it comes from the enqueue that inserted the job.
     return record.shows_own_job or bool(getattr(job, "created", False))

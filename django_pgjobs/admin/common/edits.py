@@ -18,7 +18,7 @@ from django.utils.text import Truncator
 
 from ...conf import get_connection, get_settings, get_shards
 from ...exceptions import ShardUnavailable
-from ...store.edits import lock_edit
+from ...store import edits
 from ...utils.translation import gettext as _
 from .shards import ask_first_available
 
@@ -118,7 +118,7 @@ def lock_row(
         def lock() -> None:
             with ExitStack() as attempt:
                 attempt.enter_context(transaction.atomic(using=get_settings().database))
-                lock_edit(get_connection(), f"{model._meta.db_table} {key}")
+                edits.lock_edit(get_connection(), f"{model._meta.db_table} {key}")
                 model._default_manager.select_for_update(no_key=True).filter(pk=key).first()
                 held.push(attempt.pop_all())
 

@@ -18,13 +18,10 @@ from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
 from ...conf import get_connection
-from ...cron.dates import warn_of_past_end
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...monitoring.durations import duration, local_time
 from ...operations.access.actors import User, has_permission
-from ...operations.schedules.schedule_warnings import list_schedule_warnings
-from ...operations.schedules.upcoming import is_active, list_upcoming, local_dates
 from ...policies import Overlap
 from ...states import FINAL, JobStatus
 from ...utils.parsing.durations import find_capital_m
@@ -33,7 +30,6 @@ from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ConfigAdmin, ListPage, may_see_payloads
 from ..common.links import NO_PAGE
 from ..lazy import views
-from .forms import ONE_AT_A_TIME, ScheduleForm
 
 if TYPE_CHECKING:
     from ...store.monitoring.lists import RunRow
@@ -57,7 +53,6 @@ _READ_ONLY_SUBSTITUTES: Final = {
 class CronScheduleAdmin(ConfigAdmin, ListPage):
     """Schedules. Those declared in code can be paused and run here, but not edited."""
 
-    form = ScheduleForm
     list_template = "pgjobs/schedules.html"
     pages: ClassVar[Any] = {"pause": lambda: views.schedule_list.PAUSE.view}
     ordering = ("name", "tenant_id")
@@ -87,9 +82,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         """Return the fields. The payload requires the permission to view payloads."""
         # A new schedule has no state or runs to show yet.
         status = list(self.readonly_fields) if obj else []
-        if "warnings" in status and not list_schedule_warnings(obj):
+        if "warnings" in status and not views.schedule_warnings.list_schedule_warnings(obj):
             status.remove("warnings")
-        fields = [*status, *ScheduleForm.Meta.fields]
+        fields = [*status, *views.schedule_forms.ScheduleForm.Meta.fields]
         if obj and not self.has_change_permission(request, obj):
             fields = [_READ_ONLY_SUBSTITUTES.get(name, name) for name in fields]
         if may_see_payloads(request):
@@ -100,6 +95,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
     ) -> Any:
         """Set the user on the form class. That is safe, because each request gets a new class."""
+        if self.form is forms.ModelForm:
+            # Not a class attribute, which every process would import.
+            self.form = views.schedule_forms.ScheduleForm
         form = super().get_form(request, obj, change, **kwargs)
         form.actor = request.user
         return form
@@ -159,23 +157,27 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("Start date"))
     def start_date(self, schedule: CronSchedule) -> str:
         """Return the start, in the schedule's time zone."""
-        return _with_zone(local_dates(schedule)[0])
+        return _with_zone(views.upcoming.local_dates(schedule)[0])
 
     @admin.display(description=gettext_lazy("End date"))
     def end_date(self, schedule: CronSchedule) -> str:
         """Return the end, in the schedule's time zone."""
-        return _with_zone(local_dates(schedule)[1])
+        return _with_zone(views.upcoming.local_dates(schedule)[1])
 
     @admin.display(description=gettext_lazy("if the previous job is unfinished"))
     def overlap_policy(self, schedule: CronSchedule) -> str:
         """Return the choice that the form would show."""
-        return str(ONE_AT_A_TIME if schedule.one_at_a_time else Overlap(schedule.overlap).label)
+        if schedule.one_at_a_time:
+            return str(views.schedule_forms.ONE_AT_A_TIME)
+        return str(Overlap(schedule.overlap).label)
 
     @admin.display(description=gettext_lazy("warnings"))
     def warnings(self, schedule: CronSchedule) -> str:
         """Return the reasons why the schedule may not do what was intended."""
         return format_html_join(
-            "", '<div class="pg-alarm">{}</div>', zip(list_schedule_warnings(schedule))
+            "",
+            '<div class="pg-alarm">{}</div>',
+            zip(views.schedule_warnings.list_schedule_warnings(schedule)),
         )
 
     @admin.display(description=gettext_lazy("declared by"))
@@ -196,15 +198,17 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("next run"))
     def next_run(self, schedule: CronSchedule) -> str:
         """Return when the schedule is due next."""
-        return _local_with_zone(schedule.next_run_at) if is_active(schedule) else _NOTHING
+        if not views.upcoming.is_active(schedule):
+            return _NOTHING
+        return _local_with_zone(schedule.next_run_at)
 
     @admin.display(description=gettext_lazy("upcoming runs"))
     def upcoming(self, schedule: CronSchedule) -> str:
         """Return the next scheduled times, with notes about DST changes."""
-        if not is_active(schedule):
+        if not views.upcoming.is_active(schedule):
             return _NOTHING
         try:
-            slots = list_upcoming(schedule, _UPCOMING)
+            slots = views.upcoming.list_upcoming(schedule, _UPCOMING)
         except InvalidSchedule as error:
             return str(error)
         lines = ((date_format(slot.at, "D Y-m-d H:i:s T"), slot.note) for slot in slots)
@@ -244,7 +248,10 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
-        for warning in [*list_schedule_warnings(obj), *_warn_of_no_runs(obj)]:
+        for warning in [
+            *views.schedule_warnings.list_schedule_warnings(obj),
+            *_warn_of_no_runs(obj),
+        ]:
             self.message_user(request, warning, messages.WARNING)
         if is_pause:
             views.waiting_runs.warn_of_waiting_runs(self, request, [obj])
@@ -314,9 +321,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
 
 def _warn_of_no_runs(schedule: CronSchedule) -> list[str]:
-    if warnings := warn_of_past_end(schedule.dates[1]):
+    if warnings := views.schedule_dates.warn_of_past_end(schedule.dates[1]):
         return warnings
-    if schedule.end_at is None or list_upcoming(schedule, 1):
+    if schedule.end_at is None or views.upcoming.list_upcoming(schedule, 1):
         return []
     return [_("No scheduled time is left before the end date, so the schedule will not run.")]
 

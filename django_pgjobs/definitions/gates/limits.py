@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ...exceptions import InvalidHandler
 from ...schema.gate_names import LIMIT
-from ...store.gates.admission import DeclaredLimit
+from ...store.gates import admission
 from ...utils.parsing import make_plain, short_repr
 from .keys import decoded, normalize_names, shared_key
 
@@ -73,12 +73,12 @@ class Limit:
         return (*self.by, self.cost) if isinstance(self.cost, str) else tuple(self.by)
 
     @property
-    def declared(self) -> DeclaredLimit:
+    def declared(self) -> admission.DeclaredLimit:
         """The values that are stored in the limits table."""
         for option, period in _PERIODS.items():
             if (per_period := getattr(self, option)) is not None:
-                return DeclaredLimit(self.name, self.concurrency, per_period, period)
-        return DeclaredLimit(self.name, self.concurrency, None, None)
+                return admission.DeclaredLimit(self.name, self.concurrency, per_period, period)
+        return admission.DeclaredLimit(self.name, self.concurrency, None, None)
 
     def gate_of(self, tenant_id: int, arguments: Mapping[str, Any]) -> str:
         """Return the name of the gate for a job with this tenant and these encoded arguments."""

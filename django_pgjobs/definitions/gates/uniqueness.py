@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from ...conf import LONGEST_DURATION
-from ...store.enqueue import KeyPolicy
+from ...store import job_rows
 from ...utils.parsing import short_repr
 from .keys import normalize_names
 
@@ -28,13 +28,13 @@ def unique_names(unique_by: Any, signature: inspect.Signature) -> Any:
     return tuple(signature.parameters)
 
 
-def build_key_policy(options: JobDefinition) -> KeyPolicy | None:
+def build_key_policy(options: JobDefinition) -> job_rows.KeyPolicy | None:
     """Return a job's key policy, or None for the default: unique while unfinished."""
     if options.debounce is not None:
-        return KeyPolicy(
+        return job_rows.KeyPolicy(
             replaces=True, postpones=True, at_most=options.debounce_at_most, is_until_begun=True
         )
-    return None if options.unique_for is None else KeyPolicy(period=options.unique_for)
+    return None if options.unique_for is None else job_rows.KeyPolicy(period=options.unique_for)
 
 
 def unique_problems(options: JobDefinition) -> list[str]:

@@ -14,7 +14,7 @@ from typing import Any
 
 from django.db import connections
 
-from ...store.schedules import may_set_tenant_key, set_tenant_key
+from ...store import schedules
 from ...utils.parsing.tenants import stored_key
 from ..registry import registry
 from .keys import key_to_store
@@ -29,8 +29,8 @@ def keep_schedule_key(alias: str, name: str, tenant: int, job_name: str) -> None
     # The same text, unless the job encrypts its arguments and the key may be personal data.
     key = key_to_store(tenant, registry.find(job_name))
     # Skip the write if the column hasn't been migrated, or granted to this database role.
-    if key and may_set_tenant_key(connection):
-        set_tenant_key(connection, name=name, tenant_id=int(tenant), key=key)
+    if key and schedules.may_set_tenant_key(connection):
+        schedules.set_tenant_key(connection, name=name, tenant_id=int(tenant), key=key)
 
 
 def keep_key_on_save(

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from asgiref.sync import sync_to_async
 
 from ...definitions.retries import BackoffPolicy
-from ...store.gates.dependencies import EndedParent
-from . import waits
-from .calls import Call
-from .journal import Journal
-from .waits import Deadline, Message
+from . import calls, waits
+
+if TYPE_CHECKING:
+    from ...store.gates.dependencies import EndedParent
+    from .journal import Journal
+    from .waits import Deadline, Message
 
 T = TypeVar("T")
 
@@ -65,7 +66,7 @@ class BaseJobContext:
             LeaseLost: This attempt lost its lease. An atomic step is rolled back.
             Cancel: The job's cancellation was requested, so the step doesn't start.
         """
-        call = Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
+        call = calls.Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
         result: T = call.journal.call(name, call.run)
         return result
 
@@ -166,7 +167,7 @@ class BaseJobContext:
         A synchronous function is called in a thread. If it returns an awaitable, as
         ``lambda: fetch(url)`` does, that is awaited. ``atomic=True`` needs synchronous code.
         """
-        call = Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
+        call = calls.Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
         return await call.journal.acall(name, call.arun)
 
     async def asleep(self, name: str, duration: Deadline) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import wraps
 from threading import Lock, Thread
-from typing import ParamSpec, TypeVar
+from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from django.conf import settings
 from django.core.exceptions import SynchronousOnlyOperation
@@ -18,7 +18,9 @@ from ...adapters.django_tests import is_test_run
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...handler.context import running_job
-from ...store.enqueue import NewJob
+
+if TYPE_CHECKING:
+    from ...store.enqueue import NewJob
 
 P = ParamSpec("P")
 R = TypeVar("R")
