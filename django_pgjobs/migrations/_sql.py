@@ -24,6 +24,7 @@ from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
 from psycopg import errors
 
+from ..store.cached_plans import forget_cached_plans
 from ..store.ddl import CACHED_PLAN_NAME, read_cached_plans, read_ddl, read_functions
 from ..store.ddl import created_names as created_names  # noqa: PLC0414
 from ..store.roles import forget_insert_functions
@@ -115,6 +116,7 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     _require_postgresql(connection)
     _require_utf8(connection)
     forget_insert_functions()
+    forget_cached_plans()
     if _is_initial(text) and find_own_schema(connection) is None:
         _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):

@@ -24,7 +24,7 @@ from typing import Final
 from .connections.placeholders import numbered
 from .sql import sources, statement
 from .sql.expansion import expand
-from .sql.plans import OWN_SETTINGS, PLANNED, function_name, parameter_types
+from .sql.plans import OWN_SETTINGS, PLANNED, PLANNED_FOR_DJANGO, function_name, parameter_types
 
 FOLDER: Final = Path(__file__).parent.parent / "schema"
 
@@ -39,11 +39,11 @@ _PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s::(\w+(?:\[\])?)")
 
 _PLAN: Final = """\
 CREATE FUNCTION {function}({parameters})
-RETURNS TABLE ({columns})
+RETURNS {result}
 LANGUAGE plpgsql{settings} AS $$
 #variable_conflict use_column
 BEGIN
-RETURN QUERY {body};
+{body};
 END
 $$;"""
 
@@ -95,7 +95,8 @@ def read_cached_plans() -> dict[str, str]:
     """Return the definition of each function whose name has a hash of its text."""
     files = _read_files(has_hash=True).items()
     inserts = dict(_fill_in_hash(name, _write_out(text)) for name, text in files)
-    return inserts | {function_name(name): _define_plan(name) for name in PLANNED}
+    planned = {**PLANNED, **PLANNED_FOR_DJANGO}
+    return inserts | {function_name(name): _define_plan(name, planned[name]) for name in planned}
 
 
 def _read(name: str) -> str:
@@ -136,12 +137,13 @@ def _fill_in_hash(name: str, text: str) -> tuple[str, str]:
     return f"{name}_{digest}", text.replace("{hash}", digest)
 
 
-def _define_plan(name: str) -> str:
+def _define_plan(name: str, columns: str | None) -> str:
     text, _ = numbered(statement(name))
+    body = text.decode().partition("*/")[2].strip()
     return _PLAN.format(
         function=function_name(name),
         parameters=", ".join(parameter_types(name).values()),
-        columns=PLANNED[name],
+        result=f"TABLE ({columns})" if columns else "void",
         settings=OWN_SETTINGS.get(name, ""),
-        body=text.decode().partition("*/")[2].strip(),
+        body=f"RETURN QUERY {body}" if columns else body,
     )

@@ -18,6 +18,7 @@ import psycopg
 from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from .cached_plans import choose_text
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import using_cursor_class
@@ -66,7 +67,6 @@ def run(
     """Execute the statement ``name`` and return its rows as tuples.
 
     ``binary`` uses the faster wire format on a direct session. It doesn't support enum columns.
-    An executor with a ``statement`` method chooses the text itself.
     """
     # Exactly this class is a worker's or maintenance's connection with its own server session. It
     # keeps a cursor for each statement. Its subclasses are the connections through a pooler.
@@ -76,7 +76,7 @@ def run(
         connection.idle_cursors[name] = reused_cursor
         return result
     with noting_failure(connection), open_cursor(connection) as cursor:
-        _send(cursor, getattr(connection, "statement", statement)(name), params)
+        _send(cursor, _text(connection, name, params), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
 
@@ -119,7 +119,7 @@ def fetch_rows(
             if cursor.rowcount == 0:
                 return []
             empty_statements.remove(name)
-        _send(cursor, statement(name), params)
+        _send(cursor, _text(connection, name, params), params)
         if empty_statements is not None and cursor.rowcount == 0:
             empty_statements.add(name)
         names = tuple(column[0] for column in cursor.description)
@@ -179,13 +179,21 @@ def fetch_value(connection: Executor, name: str, params: Mapping[str, Any]) -> A
 def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
     with noting_failure(connection), open_cursor(connection) as cursor:
-        _send(cursor, statement(name), params)
+        _send(cursor, _text(connection, name, params), params)
 
 
 def execute_alone(connection: Executor, command: str) -> None:
     """Execute a command without parameters. Some, like ``SET TRANSACTION``, must come first."""
     with connection.cursor() as cursor:
         _send(cursor, command, None)
+
+
+def _text(connection: Executor, name: str, params: Mapping[str, Any]) -> str:
+    """Return a statement or the call of its cached plan. An executor may choose that itself."""
+    if isinstance(connection, BaseDatabaseWrapper):
+        return choose_text(connection, name, params)
+    text: str = getattr(connection, "statement", statement)(name)
+    return text
 
 
 def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:

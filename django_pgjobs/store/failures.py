@@ -11,6 +11,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 
+from .cached_plans import forget_cached_plans
+
 _BROKEN: Final = {TransactionStatus.INERROR, TransactionStatus.UNKNOWN}
 
 #: The errors about something that a migration can create.
@@ -42,6 +44,8 @@ def _mark_and_explain(connection: BaseDatabaseWrapper, error: BaseException) -> 
     session = connection.connection
     if connection.in_atomic_block and session and session.info.transaction_status in _BROKEN:
         connection.needs_rollback = True
+    if isinstance(error.__cause__, errors.UndefinedFunction | errors.InsufficientPrivilege):
+        forget_cached_plans()
     if isinstance(error.__cause__, MISSING_SCHEMA):
         option = "" if connection.alias == DEFAULT_DB_ALIAS else f" --database {connection.alias}"
         advice = "The django_pgjobs tables seem to be missing or outdated."

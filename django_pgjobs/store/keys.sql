@@ -307,8 +307,8 @@ WITH gone AS MATERIALIZED (
 swept AS (
     DELETE FROM job_places
     USING gone
-    WHERE job_places.gate = gone.gate
-        AND job_places.place = gone.place
+    WHERE job_places.gate = ANY (ARRAY[gone.gate])
+        AND job_places.place = ANY (ARRAY[gone.place])
 ),
 locked AS MATERIALIZED (
     SELECT wanted.position,

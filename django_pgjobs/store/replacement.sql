@@ -478,7 +478,7 @@ left_places AS (
     USING given
     CROSS JOIN LATERAL unnest(ARRAY[given.old_group, given.debounce_gate]) AS line (gate)
     WHERE (given.debounce_gate IS NOT NULL OR given.old_group <> given.new_group)
-        AND job_places.gate = line.gate
+        AND job_places.gate = ANY (ARRAY[line.gate])
         AND job_places.place = (
             SELECT own.place
             FROM job_places AS own
@@ -497,9 +497,9 @@ passed_over AS (
         AND given.old_group = given.new_group
         AND given.postpones
         AND given.scheduled_at > statement_timestamp()
-        AND job_places.gate = given.old_group
+        AND job_places.gate = ANY (ARRAY[given.old_group])
         AND job_places.job_id = given.id
-        AND job_places.place < 0
+        AND @unindexed(job_places.place < 0)
 ),
 joined_groups AS (
     INSERT INTO job_places (gate, job_id)

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from ..store.cached_plans import without_function_call
 from ..store.ddl import read_functions
 
 _SERVER_CLOCK: Final = re.compile(r"\b(?:statement|clock)_timestamp\(\)")
@@ -50,8 +51,10 @@ def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[s
 def _with_clock_parameter(sql: str) -> str:
     """Replace each reading of the server's clock with the parameter ``frozen_now``.
 
-    A call of ``pgjobs_next_of_group`` is first replaced with its body, which reads the clock too.
+    A call of a cached plan or of ``pgjobs_next_of_group`` is first replaced with its body, which
+    may read the clock too.
     """
+    sql = without_function_call(sql)
     inlined = _NEXT_OF_GROUP.sub(
         lambda call: f"LATERAL ({_read_next_of_group().replace('group_gate', call[1])})", sql
     )

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from hashlib import blake2b
 from typing import Any, Final, Self
 
@@ -17,10 +20,10 @@ from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import Session
 from .frozen_clock import on_frozen_clock
 
-#: The OID of the type ``job_status``, and the start of a prepared statement if it exists.
-_FIND_PREPARED: Final = """
+#: The OID of the type ``job_status``, and the start of each prepared statement by its name.
+_LIST_PREPARED: Final = """
     SELECT to_regtype('job_status')::oid,
-        (SELECT left(statement, 100) FROM pg_prepared_statements WHERE name = %s)
+        (SELECT json_object_agg(name, left(statement, 60))::text FROM pg_prepared_statements)
 """
 
 #: Both are null if the table isn't on the search path.
@@ -47,6 +50,17 @@ class CallersSession(Session):
         """The connection. It supports only what our statements need."""
         connection: psycopg.Connection[Any] = self._proxy
         return connection
+
+    @contextmanager
+    def lend(self) -> Iterator[None]:
+        """Mark the block that runs a handler, which may drop the prepared statements."""
+        prepared = self._proxy.prepared
+        prepared.is_lent = True
+        try:
+            yield
+        finally:
+            prepared.is_lent = False
+            prepared.is_known = False
 
     def count_unfinished(self) -> int:
         """Return the number of unfinished jobs."""
@@ -83,13 +97,18 @@ class _DjangoConnectionProxy:
     def __init__(self, connection: psycopg.Connection[Any], *, keeps_state: bool) -> None:
         self._connection = connection
         self._keeps_state = keeps_state
+        self.prepared = _PreparedStatements(connection)
         self.info = connection.info
         self.transaction = connection.transaction
 
     def cursor(self) -> psycopg.Cursor[Any]:
         """Return a cursor."""
-        kind = _PreparingCursor if self._keeps_state else _Cursor
-        cursor = kind(self._connection)
+        connection = self._connection
+        cursor: psycopg.Cursor[Any] = (
+            _PreparingCursor(connection, self.prepared)
+            if self._keeps_state
+            else _Cursor(connection)
+        )
         cursor.adapters.register_loader("interval", IntervalLoader)
         if not settings.USE_TZ:
             # Django's loader would drop the time zone, which a worker's own sessions keep.
@@ -107,27 +126,57 @@ class _Cursor(psycopg.ClientCursor[Any]):
         return super().execute(text, params, **options)
 
 
-class _PreparingCursor(psycopg.ClientCursor[Any]):
+class _PreparedStatements:
     """Prepares each statement once for all tests, because planning takes most of the time.
 
     psycopg would prepare them again in each test: it drops its prepared statements on rollback.
+
+    Attributes:
+        is_known: Whether the server's list has been read since a handler last ran.
+        is_lent: Whether a handler is running.
     """
+
+    def __init__(self, connection: psycopg.Connection[Any]) -> None:
+        self.is_known = False
+        self.is_lent = False
+        self._connection = connection
+        self._type_id: int | None = None
+        self._starts: dict[str, str] = {}
+
+    def prepare(self, text: bytes) -> str:
+        """Prepare a statement unless the session has it, and return its name."""
+        # If the project has enabled psycopg's prepared statements, any rollback deallocates all of
+        # the session's statements.
+        if not self.is_known or self.is_lent or self._connection.prepare_threshold is not None:
+            ((self._type_id, starts),) = self._execute(_LIST_PREPARED.encode()).fetchall()
+            self._starts = json.loads(starts or "{}")
+            self.is_known = True
+        name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
+        # PostgreSQL plans again for new tables, but fails if a migration test recreates a type. So
+        # the statement includes the type's OID, and is prepared again when that changes.
+        start = f"PREPARE {name} /* {self._type_id} */ AS "
+        if not self._starts.get(name, "").startswith(start):
+            if self._starts.pop(name, None):
+                self._execute(f"DEALLOCATE {name}".encode())
+            self._execute(start.encode() + text)
+            self._starts[name] = start
+        return name
+
+    def _execute(self, query: bytes) -> psycopg.Cursor[Any]:
+        return psycopg.ClientCursor(self._connection).execute(query)
+
+
+class _PreparingCursor(psycopg.ClientCursor[Any]):
+    """Follows a frozen clock, and executes prepared statements."""
+
+    def __init__(self, connection: psycopg.Connection[Any], prepared: _PreparedStatements) -> None:
+        super().__init__(connection)
+        self._statements = prepared
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """Execute a query that is a string with named parameters."""
         query, params = on_frozen_clock(query, params)
         text, names = numbered(query)
-        name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
-        # Check every time. If the project has enabled psycopg's prepared statements, any rollback,
-        # including a handler's, deallocates all of the session's statements.
-        ((type_id, prepared),) = super().execute(_FIND_PREPARED, [name]).fetchall()
-        # PostgreSQL plans again for new tables, but fails if a migration test recreates a type. So
-        # the statement includes the type's OID, and is prepared again when that changes.
-        prefix = f"PREPARE {name} /* {type_id} */ AS "
-        is_up_to_date = prepared is not None and prepared.startswith(prefix)
-        if not is_up_to_date:
-            if prepared:
-                super().execute(f"DEALLOCATE {name}".encode())
-            super().execute(prefix.encode() + text)
+        name = self._statements.prepare(text)
         values = f" ({', '.join(['%s'] * len(names))})" if names else ""
         return super().execute(f"EXECUTE {name}{values}".encode(), [params[key] for key in names])

@@ -282,7 +282,7 @@ class InlineWorker(Worker):
         for member in attempt.chunk_members:
             # Collect the attempt and its outcome, instead of submitting them to the finisher.
             member.record = lambda *pair: ended.append(pair)
-        with worker_connections():
+        with self._session.lend(), worker_connections():
             Context().run(self._execute, attempt)
             clean_connections()
         return ended

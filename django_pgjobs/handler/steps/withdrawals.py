@@ -30,10 +30,13 @@ def is_withdrawn(records: Records) -> bool:
     The journal asks before each step. ``replace`` can't lock a running job's row, so it has no way
     to tell the worker.
     """
+    lineage = own_and_workflow_ids(records.context)
+    # Only a job with a key can be superseded, or supersede another.
+    if lineage == [records.job_id] and not records.context._reruns.has_key:  # noqa: SLF001
+        return False
     if get_settings().shards:
         _forward_requests(records)
     # Requests are rare, and planning the full check costs as much as the rest of a short job.
-    lineage = own_and_workflow_ids(records.context)
     if not records.persist(lambda: children.has_requests(records.connection, lineage)):
         return False
     return records.persist(lambda: children.is_withdrawn(records.connection, records.job_id))

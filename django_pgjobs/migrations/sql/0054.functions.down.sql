@@ -304,4 +304,14 @@ DROP FUNCTION pgjobs_tenant_edited;
 
 DROP FUNCTION pgjobs_owes_arguments;
 
+CREATE OR REPLACE FUNCTION pgjobs_jobs_with_key(tenant bigint, name text, key text, key_gate text)
+RETURNS TABLE (id bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT id FROM jobs_active WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
+    UNION
+    SELECT job_id FROM job_places WHERE gate = key_gate
+    UNION
+    SELECT job_id FROM job_keys WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
+$$;
+
 DROP FUNCTION pgjobs_declaration_replaced;

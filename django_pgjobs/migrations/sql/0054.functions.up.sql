@@ -9,6 +9,16 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION pgjobs_jobs_with_key(tenant bigint, name text, key text, key_gate text)
+RETURNS TABLE (id bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT id + 0 FROM jobs_active WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
+    UNION
+    SELECT job_id FROM job_places WHERE gate = key_gate
+    UNION
+    SELECT job_id FROM job_keys WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
+$$;
+
 CREATE FUNCTION pgjobs_owes_arguments(later_id bigint, key_gate text, claimed_by text, claimed_at timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -319,7 +329,7 @@ BEGIN
                                                 || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))), coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                     || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' all', coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                         || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' ' || own.id])
-                                            AND kept.expires_at > statement_timestamp()
+                                            AND (kept.expires_at > statement_timestamp()) IS TRUE
                                         ORDER BY kept.taken_at DESC, kept.job_id = own.id DESC, kept.job_id DESC
                                         LIMIT 1
                                     ) AS latest
@@ -396,7 +406,7 @@ BEGIN
                                                 || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))), coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                     || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' all', coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                         || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' ' || own.id])
-                                            AND kept.expires_at > statement_timestamp()
+                                            AND (kept.expires_at > statement_timestamp()) IS TRUE
                                         ORDER BY kept.taken_at DESC, kept.job_id = own.id DESC, kept.job_id DESC
                                         LIMIT 1
                                     ) AS latest

@@ -12,6 +12,7 @@ from importlib.resources import files
 from typing import Final
 
 from ...schema.gate_names import DEBOUNCE, GROUP, KEY
+from ...store.cached_plans import list_optional_functions
 from ...store.ddl import callable_functions, read_cached_plans
 from ...store.execute import Executor
 from ...store.roles import (
@@ -88,7 +89,8 @@ def explain_missing_policies(connection: Executor) -> list[tuple[str, str]]:
 
 
 def _required_functions() -> list[str]:
-    return [*callable_functions(), *read_cached_plans()]
+    optional = list_optional_functions()
+    return [*callable_functions(), *(name for name in read_cached_plans() if name not in optional)]
 
 
 def _required_privileges(process: str) -> list[Privilege]:

@@ -67,10 +67,12 @@ RETURNING jobs_active.id,
     CASE
         WHEN batch.is_unknown THEN 'unknown'
         WHEN batch.has_ended THEN 'ended'
-        WHEN EXISTS (
-            SELECT FROM job_dependencies
+        -- Not EXISTS, which may hash the rows of all jobs.
+        WHEN (
+            SELECT true
+            FROM job_dependencies
             WHERE job_dependencies.job_id = jobs_active.id
-                AND job_dependencies.parent_id >= %(batch_id)s::bigint
+                AND @unindexed(job_dependencies.parent_id >= %(batch_id)s::bigint)
                 AND (
                     job_dependencies.is_batch
                     OR (
@@ -79,6 +81,7 @@ RETURNING jobs_active.id,
                         WHERE parent.id = job_dependencies.parent_id
                     )
                 )
+            LIMIT 1
         ) THEN 'circle'
     END AS problem,
     batch.is_over AS was_idle

@@ -54,12 +54,35 @@ PLANNED: Final = {
     "maintain/find_maintenance_work": "service text, has_work boolean, mark text",
 }
 
-#: Planner settings for the functions that also run in a handler's transaction, which lacks those
-#: of our own sessions. They apply only until the function returns.
+#: Likewise for the steps and enqueues on Django's connections: see store/cached_plans.py. None
+#: stands for a statement without a result.
+PLANNED_FOR_DJANGO: Final = {
+    "children/has_requests": "id bigint",
+    "children/record_needs": None,
+    "dependencies/add_dependencies": "gate text, missing_id bigint",
+    "dependencies/join_batch": "id bigint, problem text, was_idle boolean",
+    "dependencies/watch_jobs": "id bigint",
+    "enqueue/enqueue_job": "id bigint, created_at timestamptz",
+    "enqueue/enqueue_jobs": '"position" bigint, id bigint',
+    "keys/find_duplicates": (
+        '"position" bigint, id bigint, state text, holds_key boolean, is_latest boolean, '
+        "is_superseded boolean, awaits_parents boolean"
+    ),
+    "keys/lock_debounced": '"position" bigint, id bigint',
+    "keys/replace_jobs": "queue_name text, gates text[]",
+    "keys/share_keys": None,
+    "steps/save_step": "cancel_requested boolean, has_failures boolean, keeps_snapshot boolean",
+}
+
+_GENERIC_PLAN: Final = "\nSET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off"
+
+#: Planner settings for the functions that run on Django's connections, which lack those of our
+#: own sessions. They apply only until the function returns, and keep a plan that was made for an
+#: empty table from scanning a full one.
 OWN_SETTINGS: Final = {
-    "finish/complete_jobs": (
-        "\nSET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off"
-    )
+    # The commands that precede it in a handler's transaction set the rest.
+    "finish/complete_jobs": _GENERIC_PLAN,
+    **dict.fromkeys(PLANNED_FOR_DJANGO, f"{_GENERIC_PLAN} SET enable_seqscan = off SET jit = off"),
 }
 
 
@@ -77,11 +100,13 @@ def parameter_types(name: str) -> dict[str, str]:
 @cache
 def function_calls() -> dict[str, str]:
     """Map the text of each planned statement to a call with the same parameters and result."""
-    calls = {statement(name): _call(name) for name in PLANNED}
+    calls = {statement(name): function_call(name) for name in PLANNED}
     return calls | {if_changed(text): if_changed(call) for text, call in calls.items()}
 
 
-def _call(name: str) -> str:
+@cache
+def function_call(name: str) -> str:
+    """Return a call of the function that caches the plan of the statement ``name``."""
     comment, end, _ = statement(name).partition("*/")
     arguments = ", ".join(f"%({key})s::{kind}" for key, kind in parameter_types(name).items())
     # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.

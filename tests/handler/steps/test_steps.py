@@ -167,7 +167,8 @@ def test_every_attempt_gets_the_same_result(declare):
     assert list(map(repr, seen)) == [repr(value)] * 4
 
 
-def test_a_step_takes_two_statements(declare):
+@pytest.mark.parametrize(("key", "each"), [(None, 1), ("order 1", 2)])
+def test_a_step_takes_a_second_statement_only_if_its_job_can_be_replaced(declare, key, each):
     statements = []
 
     def note(execute, sql, *args):
@@ -180,10 +181,10 @@ def test_a_step_takes_two_statements(declare):
             context.step("a", int)
             context.step("b", int)
 
-    handler.enqueue()
+    handler.using(idempotency_key=key).enqueue()
     run_jobs()
 
-    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 4
+    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 2 * each
 
 
 @pytest.mark.parametrize("step", ["open", "decision", "pay"])

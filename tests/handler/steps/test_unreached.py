@@ -413,4 +413,6 @@ def test_an_ordinary_step_costs_one_statement(declare):
     with CaptureQueriesContext(connection) as queries:
         run_jobs()
 
-    assert sum("pgjobs_steps" in query["sql"] for query in queries) == 3
+    # The call of a cached plan doesn't name the table.
+    sent = [query["sql"] for query in queries]
+    assert sum("pgjobs_steps" in sql or "pgjobs_plan_save_step" in sql for sql in sent) == 3

@@ -1381,7 +1381,7 @@ $$;
 CREATE FUNCTION pgjobs_jobs_with_key(tenant bigint, name text, key text, key_gate text)
 RETURNS TABLE (id bigint)
 LANGUAGE sql STABLE AS $$
-    SELECT id FROM jobs_active WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
+    SELECT id + 0 FROM jobs_active WHERE tenant_id = tenant AND job_name = name AND idempotency_key = key
     UNION
     SELECT job_id FROM job_places WHERE gate = key_gate
     UNION
@@ -2114,7 +2114,7 @@ BEGIN
                                                 || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))), coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                     || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' all', coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                         || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' ' || own.id])
-                                            AND kept.expires_at > statement_timestamp()
+                                            AND (kept.expires_at > statement_timestamp()) IS TRUE
                                         ORDER BY kept.taken_at DESC, kept.job_id = own.id DESC, kept.job_id DESC
                                         LIMIT 1
                                     ) AS latest
@@ -2191,7 +2191,7 @@ BEGIN
                                                 || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))), coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                     || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' all', coalesce(own.meta ->> 'key_gate', ('key ' || own.tenant_id || '/'
                                                         || substr(encode(sha256(convert_to(own.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(own.meta ->> 'shared_key', own.idempotency_key, own.meta ->> 'former_key', own.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' ' || own.id])
-                                            AND kept.expires_at > statement_timestamp()
+                                            AND (kept.expires_at > statement_timestamp()) IS TRUE
                                         ORDER BY kept.taken_at DESC, kept.job_id = own.id DESC, kept.job_id DESC
                                         LIMIT 1
                                     ) AS latest

@@ -181,7 +181,7 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
         WHERE kept.tenant_id = @job.tenant_id
             AND kept.job_name = @job.job_name
             AND kept.idempotency_key = ANY (ARRAY[@gate_of_key(@job), @gate_of_key(@job) || ' all', @gate_of_key(@job) || ' ' || @job.id])
-            AND kept.expires_at > statement_timestamp()
+            AND @unindexed(kept.expires_at > statement_timestamp())
         ORDER BY kept.taken_at DESC, kept.job_id = @job.id DESC, kept.job_id DESC
         LIMIT 1
     ) AS latest

@@ -4,6 +4,10 @@
 -- which the planner prefers while the table is nearly empty. A worker would keep that plan as the table fills.
 @job.id = ANY (ARRAY[@id])
 
+-- unindexed(condition): a filter on rows that another condition looks up. It keeps the planner from scanning a range of
+-- an index instead, which looks as cheap while the table is nearly empty.
+(@condition) IS TRUE
+
 -- has_status(job, wanted): whether a job that is looked up by id has a status. The cast keeps the planner from walking
 -- a partial index instead.
 @job.status::text = @wanted
