@@ -8,6 +8,7 @@ change.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import Context
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final
@@ -15,6 +16,8 @@ from typing import Any, Final
 from django.core.cache.backends.redis import RedisCache, RedisCacheClient
 from django.db import transaction
 from django.db.backends.postgresql.base import DatabaseWrapper
+from django.utils import timezone
+from django.utils.translation import trans_real
 
 from . import Assumption
 
@@ -85,6 +88,33 @@ def _probe_redis_pools() -> bool:
 
 
 REDIS_POOLS: Final = Assumption("Django", "each job reconnects to Redis", _probe_redis_pools)
+
+
+def may_have_language() -> bool:
+    """Return False if no language was ever activated in this context. Needs ``LOCALES``."""
+    return _was_ever_set(trans_real)
+
+
+def may_have_time_zone() -> bool:
+    """Return False if no time zone was ever activated in this context. Needs ``LOCALES``."""
+    return _was_ever_set(timezone)
+
+
+def _was_ever_set(module: Any) -> bool:
+    # Read the context variable behind asgiref's Local, which is slow to report a missing value.
+    return module._active._storage._data.get(None) is not None
+
+
+def _probe_locales() -> bool:
+    before = may_have_language(), may_have_time_zone()
+    trans_real.deactivate_all()
+    timezone.activate(timezone.get_fixed_timezone(0))
+    return not any(before) and may_have_language() and may_have_time_zone()
+
+
+LOCALES: Final = Assumption(
+    "asgiref", "enqueues are slower", lambda: Context().run(_probe_locales)
+)
 
 
 def explain_changed_internals() -> list[str]:

@@ -1,8 +1,8 @@
 """Everything that we use of psycopg and that it doesn't document.
 
 psycopg does its I/O in generators (``gen``), which yield the socket event that they wait for, and
-which ``Connection.wait`` drives. ``REUSE``, ``PIPELINES`` and ``TIMEOUTS``, at the end, are the
-assumptions behind these functions. Each has a *probe* that tests it without a server.
+which ``Connection.wait`` drives. The constants at the end are the assumptions behind these
+functions. Each has a *probe* that tests it without a server.
 """
 
 from __future__ import annotations
@@ -52,6 +52,11 @@ def move_to_new_connection(
 def is_pooled(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection belongs to a pool. Django relies on the same attribute."""
     return bool(getattr(connection, "_pool", None))
+
+
+def forget_parameters(cursor: psycopg.Cursor[Any]) -> None:
+    """Make an open cursor drop the values of its last statement. Needs ``KEPT_CURSORS``."""
+    cursor._query = None
 
 
 def wait_cooperatively() -> None:
@@ -209,6 +214,11 @@ def _probe_pipelines() -> bool:
     return all(used) and isinstance(error_from_result(result, "utf-8"), psycopg.Error)
 
 
+def _probe_kept_cursors() -> bool:
+    return psycopg.Cursor(psycopg.Connection(_closed_libpq()))._query is None
+
+
 TIMEOUTS: Final = Assumption("psycopg", "a frozen database would go unnoticed", _probe_timeouts)
 REUSE: Final = Assumption("psycopg", "REUSE_CONNECTIONS is turned off", _probe_reuse)
 PIPELINES: Final = Assumption("psycopg", "pipelining is turned off", _probe_pipelines)
+KEPT_CURSORS: Final = Assumption("psycopg", "each enqueue opens a cursor", _probe_kept_cursors)

@@ -24,7 +24,16 @@ from ..schema.gate_names import DEBOUNCE, KEY
 from ..schema.job_columns import ENQUEUED, carried_columns
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .execute import Executor, JobId, execute, fetch_rows, fetch_value, open_transaction, run
+from .execute import (
+    Executor,
+    JobId,
+    execute,
+    fetch_rows,
+    fetch_value,
+    open_transaction,
+    run,
+    run_insert,
+)
 from .job_rows import WRITTEN_FIELDS
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
@@ -134,8 +143,7 @@ def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write a job that ``is_plain``: it has no priority, start time, expiry, key or group."""
-    (row,) = run(connection, "enqueue/enqueue_plain_job", job_params(job))
-    return InsertedJob(*row)
+    return InsertedJob(*run_insert(connection, "enqueue/enqueue_plain_job", job_params(job)))
 
 
 def enqueue_job_and_wake(
@@ -147,7 +155,7 @@ def enqueue_job_and_wake(
     statement didn't look for any.
     """
     params = job_params(job) | {"count": count}
-    ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
+    job_id, created_at, notified = run_insert(connection, "enqueue/enqueue_job_and_wake", params)
     inserted = None if job_id is None else InsertedJob(job_id, created_at)
     return inserted, notified
 

@@ -18,6 +18,7 @@ import psycopg
 from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..adapters.psycopg import KEPT_CURSORS, forget_parameters
 from .cached_plans import choose_text
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
@@ -79,6 +80,37 @@ def run(
         _send(cursor, _text(connection, name, params), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
+
+
+def run_insert(connection: Executor, name: str, params: Mapping[str, Any]) -> tuple[Any, ...]:
+    """Like ``run``, for the statement of a single enqueue. Return its only row.
+
+    A Django connection keeps psycopg's cursor, because a new one would look up the adapters of the
+    values again. The cursor holds on to the row, so that must not contain job arguments.
+    """
+    if not (isinstance(connection, BaseDatabaseWrapper) and KEPT_CURSORS.holds):
+        return run(connection, name, params)[0]
+    idle_cursors = vars(connection).setdefault("pgjobs_idle_cursors", {})
+    # The adapters depend on the time zone, which tests change.
+    key = name, connection.timezone, connection.timezone_name
+    kept = idle_cursors.pop(key, None)
+
+    def find_cursor(session: psycopg.Connection[Any], **options: Any) -> Any:
+        nonlocal kept
+        if kept is None or kept.connection is not session or kept.closed:
+            kept = NumberedCursor(session, **options)
+        return kept
+
+    with noting_failure(connection):
+        # Django still checks and wraps the cursor each time.
+        with using_cursor_class(connection, find_cursor):
+            cursor = connection.cursor()
+        _send(cursor, statement(name), params)
+        row: tuple[Any, ...] = cursor.fetchone()
+    if kept is not None:
+        forget_parameters(kept)
+        idle_cursors[key] = kept
+    return row
 
 
 def run_after_lock(

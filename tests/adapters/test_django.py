@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+from contextvars import Context
 from functools import partial
 
 import pytest
@@ -10,8 +12,11 @@ from django.db import DataError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, atomic, on_commit
 from django.db.utils import DatabaseErrorWrapper
+from django.utils import timezone, translation
 
-from django_pgjobs.adapters.django import ASSUMPTIONS, REDIS_POOLS
+from django_pgjobs.adapters.django import ASSUMPTIONS, LOCALES, REDIS_POOLS
+from django_pgjobs.handler.locales import describe_locale
+from django_pgjobs.schema.job_meta import ACTIVE_ZONE, LANGUAGE
 from django_pgjobs.store.outages import find_failed_connection
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.startup_checks import StartupChecks
@@ -107,3 +112,20 @@ def test_redis_pools_are_shared_only_while_django_keeps_them(probe_again, monkey
 
     assert not REDIS_POOLS.holds
     assert "reconnects to Redis" in caplog.text
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_a_locale_is_found_wherever_django_keeps_it(probe_again, monkeypatch, caplog, has_changed):
+    def describe_before_and_after():
+        before = describe_locale()
+        with translation.override("fr"), timezone.override("Asia/Tokyo"):
+            return before, describe_locale()
+
+    probe_again(LOCALES)
+    if has_changed:
+        monkeypatch.setattr(timezone, "_active", threading.local())
+
+    before, after = Context().run(describe_before_and_after)
+
+    assert (before, after) == ({}, {LANGUAGE: "fr", ACTIVE_ZONE: "Asia/Tokyo"})
+    assert len(caplog.messages) == has_changed

@@ -8,7 +8,7 @@ only their primary message is kept.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Self
 
@@ -68,7 +68,9 @@ def _uses_our_models(query: Any) -> bool:
 
 
 @contextmanager
-def using_cursor_class(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[None]:
+def using_cursor_class(
+    wrapper: BaseDatabaseWrapper, factory: Callable[..., Any]
+) -> Iterator[None]:
     """Have Django create cursors of another class. Query logging and wrappers still see them."""
     # Connect first: a replacement for a broken connection would have Django's own factory.
     wrapper.close_if_health_check_failed()
