@@ -84,5 +84,6 @@ BURSTS: Final[Mapping[str, Burst]] = {
     "job with 100 progress calls": _repeated(jobs.progress.enqueue, 100, (20, 100)),
     "job with 1 step": _repeated(jobs.workflow.enqueue, 1, _FEW),
     "job with 50 steps": _repeated(jobs.workflow.enqueue, 50, (1, 4)),
+    "job with 50 steps and unique_by": _distinct(jobs.unique_workflow, (1, 4)),
     "job in the process pool": _distinct(jobs.in_process, (20, 100)),
 }

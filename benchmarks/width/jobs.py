@@ -155,11 +155,21 @@ def progress(context: JobContext, calls: int) -> None:
         context.progress(done, calls)
 
 
+def _run_steps(context: JobContext, steps: int) -> None:
+    for number in range(steps):
+        context.step(f"step {number}", lambda: 1)
+
+
 @job
 def workflow(context: JobContext, steps: int) -> None:
     """Run durable steps."""
-    for number in range(steps):
-        context.step(f"step {number}", lambda: 1)
+    _run_steps(context, steps)
+
+
+@job(unique_by="number")
+def unique_workflow(context: JobContext, number: int) -> None:
+    """Run durable steps, in a workflow that a later enqueue could replace."""
+    _run_steps(context, 50)
 
 
 @job
