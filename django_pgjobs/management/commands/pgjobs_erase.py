@@ -25,6 +25,7 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...monitoring.database.schema import require_schema
 from ...operations.actions.erasure import Erasure, Person, erase, preview
+from ...operations.actions.reasons import check_reason
 from ...operations.actions.tenant_erasure import erase_tenant, preview_tenant
 from ...operations.privacy.blanks import find_blanks, is_blank_tag
 from ...operations.privacy.task_search import task_parameter_names
@@ -105,6 +106,7 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        check_reason(options["reason"])
         if options["tenant"] is not None:
             _refuse_other_selectors(options)
             return options | {"skipped_values": ()}
@@ -278,8 +280,8 @@ def _describe_doubts(names: list[str]) -> str:
         "id or among other people's, have it under an unknown name or in a cursor, "
         "descend from a tagged job through a unique job, or are keys that an operator has "
         "configured and only this person's jobs had. Look at them in the admin, and "
-        "erase this person's with another --argument or a longer --text, or delete them with "
-        "pgjobs_purge. If the rest are other people's, you are done."
+        "erase this person's with another --argument, a longer --text or the text as it is "
+        "stored, or delete them with pgjobs_purge. If the rest are other people's, you are done."
     )
 
 

@@ -115,3 +115,9 @@ def test_an_erasure_that_finds_nothing_names_the_likely_cause(declare, option, n
 
     assert named in warnings.getvalue()
     assert ActiveJob.objects.exists()
+
+
+def test_a_dry_run_refuses_a_reason_that_the_erasure_would():
+    assert count("--tag=user:13", reason="Request 12") == 0
+    with pytest.raises(CommandError, match="reason"):
+        count("--tag=user:13", reason="x" * 10_001)
