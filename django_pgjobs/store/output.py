@@ -116,6 +116,7 @@ def search_output(
     separators: str = "",
     characters: str = "",
     cores: Iterable[str] = (),
+    rough_pattern: str = "",
 ) -> list[int]:
     """Return the jobs whose output has one of the texts, patterns or cores."""
     params = {
@@ -125,5 +126,6 @@ def search_output(
         "separators": separators,
         "characters": characters,
         "cores": [*cores],
+        "rough": rough_pattern,
     }
     return fetch_values(connection, "output/search_output", params)

@@ -102,6 +102,7 @@ ORDER BY job.reader, found.claim, found.number
 -- separators  text      a regular expression
 -- characters  text      more separators, of one character each
 -- cores       text[]    ILIKE patterns for the output without those separators
+-- rough       text      a regular expression that any output with a core matches, and that is cheaper to apply
 --
 -- The text may be split between rows, so the rows are joined first. Sorting by section also rejoins the text
 -- of concurrent steps.
@@ -119,4 +120,8 @@ FROM (
 ) AS whole
 WHERE EXISTS (SELECT FROM unnest(%(texts)s::text[]) AS wanted WHERE strpos(whole.text, upper(wanted)) > 0)
     OR whole.text ~* ANY (%(patterns)s::text[])
-    OR translate(regexp_replace(whole.text, %(separators)s::text, '', 'gi'), %(characters)s::text, '') ILIKE ANY (%(cores)s::text[])
+    OR (
+        cardinality(%(cores)s::text[]) > 0
+        AND whole.text ~* %(rough)s::text
+        AND translate(regexp_replace(whole.text, %(separators)s::text, '', 'gi'), %(characters)s::text, '') ILIKE ANY (%(cores)s::text[])
+    )

@@ -12,6 +12,7 @@ from django_pgjobs import JobContext
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import Person, erase
 from django_pgjobs.operations.access.audit import record
+from django_pgjobs.operations.actions import erasure
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo
 
@@ -127,3 +128,17 @@ def test_other_separators_are_doubtful_in_texts_and_arguments(declare, given, st
     assert (by_argument.jobs, by_argument.uncertain) == (0, listed[:2])
     assert (by_text.jobs, by_text.uncertain) == (0, listed)
     assert len(by_text.uncertain_records) == is_doubtful
+
+
+@pytest.mark.parametrize("others", [0, 25], ids=["alone", "among many"])
+def test_every_kind_of_separator_makes_a_number_doubtful(others):
+    separators = [*".'- \t\r\n+_/()`\xa0\u2019\uff0d", r"\u2013", r"\\XA0", r"\'", r"\n", " - "]
+    separators += ["&#x27;", "&#039;", "&ndash;", "&nbsp;", "%20", "%252F", "%C2%A0", "%e2%80%99"]
+    jobs = [echo.enqueue(separator.join("2025550143")) for separator in separators]
+    for other in (",", "&amp;", "%41", r"\x"):
+        echo.enqueue(other.join("2025550143"))
+    persons = [Person(text=str(3035550 + number)) for number in range(others)]
+
+    done = erasure.erase(None, Person(text="2025550143"), *persons)
+
+    assert (done.jobs, done.uncertain) == (0, [f"job {job.id}" for job in jobs])

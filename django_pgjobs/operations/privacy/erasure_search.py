@@ -354,6 +354,7 @@ class Search:
             separators=RARE_SEPARATORS,
             characters=PLAIN_SEPARATORS,
             cores=self.texts.core_patterns,
+            rough_pattern=self.texts.rough_pattern,
         ):
             # Only an encrypted piece has a ``plain_length``.
             job_pieces = pieces.filter(job_id=job_id, plain_length=None)
@@ -491,7 +492,8 @@ def _may_contain(texts: Texts) -> Q:
     for pattern in texts.non_ascii_patterns:
         condition |= Q(_text__iregex=pattern)
     if texts.core_patterns:
-        condition |= Q(_HasCore(F("_text"), texts.core_patterns))
+        may_have_core = Q(_text__iregex=texts.rough_pattern)
+        condition |= may_have_core & Q(_HasCore(F("_text"), texts.core_patterns))
     return condition
 
 

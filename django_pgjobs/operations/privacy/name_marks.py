@@ -11,7 +11,7 @@ a file name. The *core* of a text is what all such ways to write it have in comm
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 #: For each plain mark, the other characters that people type for it.
@@ -59,10 +59,20 @@ RARE_SEPARATORS: Final = (
     + r"|\\{1,4}[trn]|%(?:25)?2[07-9bdf]|%c2%(?:a0|b4)|%e2%80%9[0-489]"
 )
 
-_SEPARATOR: Final = f"(?:{RARE_SEPARATORS}|[{re.escape(PLAIN_SEPARATORS)}])"
+#: The lookahead only saves time.
+_SEPARATOR: Final = f"(?:(?![a-z0-9])(?:{RARE_SEPARATORS}|[{re.escape(PLAIN_SEPARATORS)}]))"
 
 #: Any separators or none, but not the period that ends a sentence. Only Python reads this.
 _GAP: Final = rf"(?:(?!(?<=[^\W\d]{{2}})\.\s){_SEPARATOR})*+"
+
+#: Any separators, and more: anything but ASCII letters and digits, and whatever may be an escape.
+_ROUGH_GAP: Final = r"(?:[^a-z0-9]|[\\%&][#a-z0-9]+)*"
+
+#: A rough pattern takes this many characters of each core. More would only make it slower.
+_ROUGH_LENGTH: Final = 8
+
+#: With more alternatives, a rough pattern costs PostgreSQL about as much as it saves.
+_MOST_ALTERNATIVES: Final = 20
 
 #: With other separators, a shorter number means something else, as 10.42 and 1042 do.
 _SHORTEST_NUMBER: Final = 7
@@ -109,6 +119,17 @@ def find_core(plain: str) -> str:
         core = core.lstrip("0")[-_LOCAL_DIGITS:]
     is_address = "@" in plain or "%40" in plain
     return "" if is_address or (_has_digit(plain) and len(core) < _SHORTEST_NUMBER) else core
+
+
+def rough_pattern(cores: Iterable[str]) -> str:
+    """Return a pattern that matches, ignoring case, at least the texts with one of these cores.
+
+    PostgreSQL applies it in a tenth of the time that it takes to remove a text's separators.
+    """
+    parts = {max(re.split("[^a-zA-Z0-9]", core), key=len)[:_ROUGH_LENGTH] for core in cores}
+    if len(parts) > _MOST_ALTERNATIVES:
+        return ""
+    return "|".join(map(_ROUGH_GAP.join, sorted(parts)))
 
 
 def has_same_core(first: str, second: str) -> bool:

@@ -35,6 +35,7 @@ from ...schema.job_data import FIELD_NAME
 from .name_marks import (
     any_marks_patterns,
     find_core,
+    rough_pattern,
     same_marks_pattern,
     split_words,
     with_plain_marks,
@@ -118,6 +119,7 @@ class Texts:
             because the server may not know the cases of its letters.
         core_patterns: for ILIKE, the cores that a doubtful value may have instead of the words,
             once its separators are removed.
+        rough_pattern: a regular expression that such a value must contain, with its separators.
         matches: the texts that each subject has.
     """
 
@@ -144,9 +146,9 @@ class Texts:
                 self.words[spelling] = sorted(split_words(spelling), key=len, reverse=True)
                 self._texts_by_spelling[spelling].add(text)
                 self._cores[spelling] = find_core(spelling.upper())
-        self.core_patterns = sorted(
-            {pattern for spelling in self.patterns for pattern in _like_patterns(spelling)}
-        )
+        cores = sorted({core for spelling in self.patterns for core in _find_cores(spelling)})
+        self.core_patterns = ["%" + re.sub(r"[\\%]", r"\\\g<0>", core) + "%" for core in cores]
+        self.rough_pattern = rough_pattern(cores)
         self.non_ascii_patterns = [
             ".*".join(map(_any_case_pattern, split_words(spelling)))
             for spelling in self.patterns
@@ -189,7 +191,7 @@ class Texts:
     def find_contained_spellings(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
-        bare = without_separators(folded)
+        bare = without_separators(folded) if any(self._cores.values()) else ""
         return [
             spelling
             for spelling, words in self.words.items()
@@ -222,11 +224,10 @@ class Texts:
                 self._addresses_of_others.add(longer)
 
 
-def _like_patterns(spelling: str) -> set[str]:
-    """Return patterns for a spelling's core, in the cases that the C locale can't compare."""
+def _find_cores(spelling: str) -> Iterable[str]:
+    """Return a spelling's core, if it has one, in the cases that the C locale can't compare."""
     cases = [] if spelling.isascii() else [spelling.lower(), spelling.upper(), spelling.title()]
-    cores = filter(None, map(find_core, [spelling, *cases]))
-    return {"%" + re.sub(r"[\\%]", r"\\\g<0>", core) + "%" for core in cores}
+    return filter(None, map(find_core, [spelling, *cases]))
 
 
 def _any_case_pattern(text: str) -> str:
