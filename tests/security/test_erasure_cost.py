@@ -1,12 +1,15 @@
-"""An erasure tests each row once for a task's positional arguments."""
+"""An erasure sends no statements for pages of rows that have nothing to read."""
 
 from __future__ import annotations
 
 import pytest
 from django.db import connection
+from django.test.utils import CaptureQueriesContext
 
+from django_pgjobs import enqueue_many
 from django_pgjobs.operations import Person, erase
 from django_pgjobs.operations.privacy.task_search import PAGE_SIZE
+from tests.app.jobs import echo
 from tests.backend.shop_tasks import nudge
 
 pytestmark = pytest.mark.django_db
@@ -44,3 +47,14 @@ def test_tasks_are_found_at_both_ends_of_every_page():
     orders = [1, PAGE_SIZE, PAGE_SIZE + 1, 2 * PAGE_SIZE, 2 * PAGE_SIZE + 1]
 
     assert erase_among(2 * PAGE_SIZE + 1, orders)[0] == len(orders)
+
+
+def test_a_text_search_needs_no_more_statements_for_more_jobs():
+    counts = []
+    for jobs in (1, 1, 300):
+        enqueue_many(echo.prepare(number) for number in range(jobs))
+        with CaptureQueriesContext(connection) as statements:
+            erase(Person(text="Ann Lee"))
+        counts.append(len(statements))
+
+    assert 0 < counts[2] <= counts[1]

@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from django.db.models import Q, QuerySet, TextField
+from django.db.models.expressions import RawSQL
 from django.db.models.functions import Cast
 
 from ...arguments.codec import NOT_STORED_TAG
@@ -184,10 +185,15 @@ VALUE_TABLES: Final = (*_OWN_VALUES, *_COPIES)
 
 def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
     """Yield the id of a job and its decrypted values, or None if they are unreadable."""
-    ids = list(jobs.values_list("pk", flat=True))
-    for start in range(0, len(ids), _PAGE_SIZE):
-        for table in _OWN_VALUES:
-            yield from _read_table(table, ids[start : start + _PAGE_SIZE])
+    # One array as text takes Django and psycopg much less time than thousands of values.
+    ids = "{" + ",".join(map(str, jobs.values_list("pk", flat=True))) + "}"
+    wanted = RawSQL("SELECT unnest(%s::bigint[])", [ids])
+    for table in _OWN_VALUES:
+        # Most jobs have no value in most tables, so read pages of only those that do.
+        rows = table.model.objects.filter(table.condition, **{f"{table.key}__in": wanted})
+        keys = sorted(rows.order_by().values_list(table.key, flat=True).distinct())
+        for start in range(0, len(keys), _PAGE_SIZE):
+            yield from _read_table(table, keys[start : start + _PAGE_SIZE])
 
 
 def _read_table(table: ValueTable, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
