@@ -125,17 +125,27 @@ def _minimum_size(value: Any, max_bytes: int) -> int:
     unvisited = [(value, 1)]
     while unvisited:
         value, depth = unvisited.pop()
-        # Count a pydantic model or a dataclass as its data. The cheap tests come first.
-        if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
-            value = value.root if is_root_model(type(value)) else constructor_inputs(value)
+        value = _as_counted(value)
         if isinstance(value, _SIZED):
             size += len(value) if isinstance(value, str) else 2 * len(value)
-            if size > max_bytes + _HUGE_MARGIN:
-                break
-            if not isinstance(value, str) and depth <= MAX_DEPTH:
-                children = value.values() if isinstance(value, dict) else value
-                unvisited.extend((child, depth + 1) for child in children)
+        if size > max_bytes + _HUGE_MARGIN:
+            break
+        if isinstance(value, _CONTAINERS) and depth <= MAX_DEPTH:
+            # Most children are plain strings and numbers, which need no visit of their own.
+            for child in value.values() if isinstance(value, dict) else value:
+                if type(child) is str:
+                    size += len(child)
+                elif type(child) not in _SMALL:
+                    unvisited.append((child, depth + 1))
     return size
+
+
+def _as_counted(value: Any) -> Any:
+    """Return the data of a pydantic model or a dataclass, and any other value as it is."""
+    # The cheap tests come first.
+    if type(value) in _SMALL or isinstance(value, _SIZED) or not has_fields(type(value)):
+        return value
+    return value.root if is_root_model(type(value)) else constructor_inputs(value)
 
 
 def describe_invalid_arguments(arguments: object) -> str:
