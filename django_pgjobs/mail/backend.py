@@ -30,7 +30,7 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
-from ..producer.enqueueing import enqueue_on_callers_shards
+from ..producer.enqueueing import enqueue_on_callers_shards, enqueue_one
 from ..producer.transactions import list_transactions
 from .delivery import create_backend, has_bulk_mail, send_bulk_email, send_email
 from .options import choose_options, may_need_priority
@@ -125,6 +125,8 @@ class EmailBackend(BaseEmailBackend):
             # enqueue_many() may refuse mail for another shard than that of the open transaction,
             # and with fail_silently the caller wouldn't notice.
             enqueue_on_callers_shards([job.row for job in new_mail.jobs])
+        elif len(new_mail.jobs) == 1 and not _may_need_savepoint():
+            enqueue_one(new_mail.jobs[0].row)
         else:
             enqueue_many(new_mail.jobs)
         new_mail.remember_on_commit()
@@ -181,6 +183,12 @@ class EmailBackend(BaseEmailBackend):
                 size=error.size,
                 limit=error.limit,
             ) from None
+
+
+def _may_need_savepoint() -> bool:
+    """Return whether there may be a transaction, which ``enqueue_many`` protects from errors."""
+    conf = get_settings()
+    return bool(conf.shards) or not connections[conf.database].get_autocommit()
 
 
 def _databases_to_protect() -> list[str]:

@@ -160,6 +160,23 @@ def test_a_silenced_failure_leaves_the_transaction_usable(caplog):
     assert "read-only" in caplog.text
 
 
+def test_a_raised_failure_leaves_the_transaction_usable():
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("SET TRANSACTION READ ONLY")
+        with pytest.raises(DatabaseError, match="read-only"):
+            send()
+
+        assert not ActiveJob.objects.exists()
+
+
+def test_one_message_in_autocommit_takes_one_statement(django_assert_num_queries):
+    send()
+    with django_assert_num_queries(1):
+        assert send() == 1
+
+    assert len(enqueued(send_email)) == 2
+
+
 def test_every_message_with_a_recipient_is_sent_and_counted(server):
     direct = mail.EmailMessage(to=[ANN])
     direct.bypass_queue = True
