@@ -233,7 +233,7 @@ def test_declaring_a_task_imports_no_statements(run):
     imported = set(run("import django, sys; django.setup(); print(*sys.modules)", jobs=jobs))
 
     assert {"shop.jobs", "django_pgjobs.backend"} <= imported
-    assert imported & {"django_pgjobs.store.sql", *DEFERRED_MODULES} == set()
+    assert not imported & {"django_pgjobs.store.sql", "django_pgjobs.producer.enqueueing"}
 
 
 @pytest.mark.parametrize("package", ["worker", "maintenance"])

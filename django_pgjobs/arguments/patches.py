@@ -28,6 +28,7 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any, Final
 
+from . import secret_values
 from .attributes import (
     ABSENT,
     constructor_inputs,
@@ -45,7 +46,6 @@ from .attributes import (
 from .builders import Misfit
 from .catalogs import SCALARS
 from .payloads import encode_value
-from .secret_values import is_suspect_text
 from .snapshots import Snapshots
 
 _AT: Final = "@at"
@@ -140,7 +140,7 @@ class PatchCollector:
         snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
         # Leave it out if the constructor gives it again.
-        if is_derived and is_suspect_text(encode_value({name: snapshot}, name)):
+        if is_derived and secret_values.is_suspect_text(encode_value({name: snapshot}, name)):
             return
         patch[_DERIVED if is_derived else _OWN][name] = snapshot
 

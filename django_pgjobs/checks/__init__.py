@@ -24,9 +24,9 @@ from ..arguments.signatures import parameter_annotation
 from ..celery.moving import checks as celery_checks
 from ..conf import find_function, get_settings, get_shards, has_valid_settings
 from ..conf.strays import find_stray_settings
-from ..cron.mistakes import find_mistakes
+from ..cron import mistakes
 from ..definitions.discovery import has_cron_in_tasks_modules
-from ..definitions.privacy.encryption import key_problem
+from ..definitions.privacy import encryption
 from ..definitions.registry import registry
 from ..definitions.tenancy.model import find_name_source
 from ..handler.middleware import find_factory
@@ -63,8 +63,7 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
                 id="pgjobs.E007",
             )
         )
-    problem = key_problem(settings.encryption_keys)
-    if problem is not None:
+    if settings.encryption_keys and (problem := encryption.key_problem(settings.encryption_keys)):
         problems.append(Error(f"PGJOBS['ENCRYPTION_KEYS']: {problem}", id="pgjobs.E008"))
     problems += _check_outbox(settings.outbox)
     problems += _check_storage(settings.payload_storage)
@@ -263,7 +262,7 @@ def check_schedules(**kwargs: Any) -> list[CheckMessage]:
         )
         for schedule in declared
         if schedule.options.cron
-        for text in find_mistakes(schedule.options.cron)
+        for text in mistakes.find_mistakes(schedule.options.cron)
     ]
 
 
@@ -272,6 +271,9 @@ def check_stored_schedules(
     databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
+    # Most commands check no database, and shouldn't pay for the import.
+    if not databases:
+        return []
     # The app registry is not ready when this module is imported.
     from ..operations.schedules.schedule_warnings import find_warnings  # noqa: PLC0415
 
@@ -286,7 +288,6 @@ def check_waiting_jobs(
     databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn of waiting jobs that this code can't run."""
-    # Most commands check no database, and shouldn't pay for importing the statements.
     if not databases:
         return []
     from .waiting_jobs import find_warnings  # noqa: PLC0415

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from django.apps import apps
 from django.conf import settings
 
-from ..cron.day_fields import refuse_ambiguous_days
+from ..cron import day_fields
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
 from ..store import breakers as stored_breakers
 from ..store.gates import admission
@@ -161,7 +161,7 @@ class Registry:
             InvalidSchedule: its days are ambiguous, or a different one has the same key.
         """
         if schedule.options.cron:
-            refuse_ambiguous_days(schedule.options.cron)
+            day_fields.refuse_ambiguous_days(schedule.options.cron)
         existing = self._schedules.get(schedule.key)
         if existing is not None and existing != schedule:
             _reject_double_import(InvalidSchedule, *self._schedule_modules.get(schedule.key, ()))

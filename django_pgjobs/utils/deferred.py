@@ -33,8 +33,14 @@ DEFERRED: Final = {
     "producer": ("batches", "enqueueing", "fast_path", "meta", "routing", "tenants"),
     "producer.handles": ("enqueued", "output", "step_states"),
     "producer.keys": ("finding", "origins"),
-    # Scheduled times. They are last, because their package imports modules that use the others.
-    "cron": ("previews",),
+    # Secrets, encryption, Django's tasks, and filters on arguments.
+    "arguments": ("secret_values",),
+    "definitions": ("django_tasks",),
+    "definitions.filtering": ("encrypted_filters", "task_filters"),
+    "definitions.privacy": ("encryption",),
+    # Schedules, for a project that declares none.
+    "cron": ("dates", "day_fields", "fields", "intervals", "mistakes", "previews", "timetables"),
+    # Last, because this package's __init__ imports modules that need the placeholders above.
     "definitions.schedules": ("slots",),
 }
 

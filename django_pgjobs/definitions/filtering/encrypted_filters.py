@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from functools import wraps
 from typing import Any, TypeAlias
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -43,45 +42,42 @@ from .unreadable_filters import (
     refuse_unnamed_tasks,
 )
 
-_Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
+Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
 
 
-def reads_arguments(as_postgresql: _Compile) -> _Compile:
-    """Decorate the method that compiles a lookup, so that it misses no job silently.
+def compile_guarded(
+    as_postgresql: Compile, lookup: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper
+) -> Any:
+    """Compile a lookup with its method ``as_postgresql``, so that it misses no job silently.
 
     It finds defaults and the arguments of tasks, and refuses an argument that SQL can't read.
     """
+    column, names = _compared_arguments(lookup)
 
-    @wraps(as_postgresql)
-    def guarded(lookup: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        column, names = _compared_arguments(lookup)
+    def compile_lookup(variant: Any) -> Any:
+        sql, params = as_postgresql(variant, compiler, connection)
+        if not (names and get_settings().encryption_keys):
+            return sql, params
+        return _null_if_encrypted(sql, params, compiler.compile(column), names)
 
-        def compile_lookup(variant: Any) -> Any:
-            sql, params = as_postgresql(variant, compiler, connection)
-            if not (names and get_settings().encryption_keys):
-                return sql, params
-            return _null_if_encrypted(sql, params, compiler.compile(column), names)
-
-        if not (names and isinstance(column, Col)):
-            return compile_lookup(lookup)
-        job_names, rows = _find_scope(lookup, column, compiler)
-        jobs = find_jobs(job_names) if job_names else _find_jobs_with(names)
-        for name in names:
-            _refuse_if_unreadable(name, job_names, jobs, rows)
-        # If the query names Django tasks, look the arguments up inside args and kwargs.
-        tasks = find_tasks(names, job_names)
-        others = {job_name: job for job_name, job in jobs.items() if job_name not in tasks}
-        sql, params = compile_with_defaults(
-            compile_lookup, lookup, column, names, others, compiler=compiler
-        )
-        if not tasks:
-            return sql, tuple(params)
-        cases, own_params = compile_for_tasks(
-            compile_lookup, lookup, column, names, tasks, compiler=compiler
-        )
-        return f"CASE {cases} ELSE {sql} END", (*own_params, *params)
-
-    return guarded
+    if not (names and isinstance(column, Col)):
+        return compile_lookup(lookup)
+    job_names, rows = _find_scope(lookup, column, compiler)
+    jobs = find_jobs(job_names) if job_names else _find_jobs_with(names)
+    for name in names:
+        _refuse_if_unreadable(name, job_names, jobs, rows)
+    # If the query names Django tasks, look the arguments up inside args and kwargs.
+    tasks = find_tasks(names, job_names)
+    others = {job_name: job for job_name, job in jobs.items() if job_name not in tasks}
+    sql, params = compile_with_defaults(
+        compile_lookup, lookup, column, names, others, compiler=compiler
+    )
+    if not tasks:
+        return sql, tuple(params)
+    cases, own_params = compile_for_tasks(
+        compile_lookup, lookup, column, names, tasks, compiler=compiler
+    )
+    return f"CASE {cases} ELSE {sql} END", (*own_params, *params)
 
 
 def find_readable_tasks(

@@ -39,7 +39,7 @@ from ...arguments.attributes import COLLECTIONS, to_data
 from ...arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
 from ...arguments.guards import GUARD_NAME
 from ...exceptions import InvalidPayload
-from .encrypted_filters import reads_arguments
+from .decorators import reads_arguments
 from .order_lookups import ORDER_LOOKUPS
 from .presence_lookups import PRESENCE_LOOKUPS, ArgumentIsNull
 from .text_lookups import TEXT_LOOKUPS

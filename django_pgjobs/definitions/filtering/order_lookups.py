@@ -23,7 +23,7 @@ from django.db.models.fields.json import (
 from django.db.models.lookups import Range
 from django.db.models.sql.compiler import SQLCompiler
 
-from .encrypted_filters import reads_arguments
+from .decorators import reads_arguments
 
 #: Python and PostgreSQL read this pattern alike. "007" is a code, not the number 7.
 _NUMBER_TEXT: Final = r"\A-?(0|[1-9][0-9]{0,99})(\.[0-9]{1,99})?\Z"

@@ -14,8 +14,8 @@ from django.db.models.expressions import Col
 from django.db.models.fields import json
 from django.db.models.sql.compiler import SQLCompiler
 
-from .encrypted_filters import find_readable_tasks, reads_arguments
-from .task_filters import compile_for_tasks
+from . import encrypted_filters, task_filters
+from .decorators import reads_arguments
 
 
 class _ByPassedNames:
@@ -26,10 +26,10 @@ class _ByPassedNames:
         sql, params = _compile(self, compiler, connection)
         # A key such as "$erased" is a mark in the stored form.
         names = [key for key in keys if isinstance(key, str) and not key.startswith("$")]
-        tasks = find_readable_tasks(self, column, names, compiler)
+        tasks = encrypted_filters.find_readable_tasks(self, column, names, compiler)
         if not tasks:
             return sql, params
-        cases, own_params = compile_for_tasks(
+        cases, own_params = task_filters.compile_for_tasks(
             lambda variant: _compile(variant, compiler, connection),
             self,
             column,

@@ -8,7 +8,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.fields import json
 from django.db.models.sql.compiler import SQLCompiler
 
-from .encrypted_filters import reads_arguments
+from .decorators import reads_arguments
 
 
 class _InPlainText:

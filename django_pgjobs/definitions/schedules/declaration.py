@@ -13,10 +13,7 @@ from django.conf import settings as django_settings
 from ...arguments.generated import check_scheduled
 from ...arguments.inputs import from_schedule
 from ...arguments.payloads import describe_invalid_arguments, encode_payload
-from ...cron.dates import in_utc, read_date
-from ...cron.fields import CronError
-from ...cron.intervals import Interval
-from ...cron.timetables import get_zone, read_timing
+from ...cron import dates, fields, intervals, timetables
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...policies import CatchUp, Overlap
 from ...utils.parsing import convert_durations, make_plain
@@ -97,10 +94,10 @@ class ScheduleOptions:
         # the dates needs it, and the expression of an interval then needs the start date.
         zone = self.timezone
         if self.cron is not None:
-            _expression, zone = read_timing(self.cron, self.timezone)
+            _expression, zone = timetables.read_timing(self.cron, self.timezone)
         for name in ("start_at", "end_at"):
-            object.__setattr__(self, name, read_date(name, getattr(self, name), zone))
-        expression, timezone = read_timing(stored_expression(self), self.timezone)
+            object.__setattr__(self, name, dates.read_date(name, getattr(self, name), zone))
+        expression, timezone = timetables.read_timing(stored_expression(self), self.timezone)
         object.__setattr__(self, "timezone", timezone)
         if self.cron is not None:
             object.__setattr__(self, "cron", expression)
@@ -134,8 +131,8 @@ def stored_expression(options: ScheduleOptions) -> str:
             "every=timedelta(minutes=90), but not both."
         )
     try:
-        return str(Interval(every, start_at))
-    except CronError as error:
+        return str(intervals.Interval(every, start_at))
+    except fields.CronError as error:
         raise InvalidSchedule(f"The interval is invalid: {error}") from None
 
 
@@ -163,8 +160,8 @@ class Schedule:
             "cron_expression": stored_expression(options),
             "timezone": timezone,
             # The start of an interval is part of its expression.
-            "start_at": None if options.every else in_utc(options.start_at, timezone),
-            "end_at": in_utc(options.end_at, timezone),
+            "start_at": None if options.every else dates.in_utc(options.start_at, timezone),
+            "end_at": dates.in_utc(options.end_at, timezone),
             "queue_name": options.queue or "",
             "priority": options.priority,
             "max_attempts": options.max_attempts,
@@ -268,7 +265,7 @@ def _date_problems(options: ScheduleOptions) -> list[str]:
     if start is None or end is None:
         return []
     if bool(start.tzinfo) != bool(end.tzinfo):
-        zone = get_zone(options.timezone or django_settings.TIME_ZONE)
+        zone = timetables.get_zone(options.timezone or django_settings.TIME_ZONE)
         start, end = (
             bound if bound.tzinfo else bound.replace(tzinfo=zone) for bound in (start, end)
         )

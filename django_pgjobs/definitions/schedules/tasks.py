@@ -14,8 +14,8 @@ from ...adapters.task_objects import (
     runs_as_job,
 )
 from ...exceptions import InvalidSchedule
+from .. import django_tasks
 from ..definition import JobDefinition
-from ..django_tasks import DjangoTaskDefinition
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -31,7 +31,7 @@ def definition_to_declare(task: Task) -> JobDefinition:
         definition: JobDefinition = get_task_definition(task, InvalidSchedule)
         return definition
     logger.warning("%s No worker will run its schedule.", explain_other_backend(task))
-    return DjangoTaskDefinition(
+    return django_tasks.DjangoTaskDefinition(
         name=task.module_path,
         function=_stub_handler,
         queue=task.queue_name,
