@@ -23,7 +23,7 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..outcomes import Retry
-from ..store.failures import MISSING_SCHEMA
+from ..store import failures
 from ..store.outages import is_unavailable
 from ..utils.parsing import Duration, convert_durations, parse_duration, short_repr
 
@@ -68,13 +68,11 @@ _DISCARDED_OF_PYDANTIC: Final = frozenset(
     }
 )
 
-#: SQLSTATEs that are retried even though their exception class is permanent. A migration or GRANT
-#: can fix some: a missing part of the schema; insufficient privilege. A migration or pooler causes
-#: the rest: a stale cached plan; a missing or duplicate prepared statement.
+#: SQLSTATEs that are retried even though their exception class is permanent. A GRANT can fix one:
+#: insufficient privilege. A migration or pooler causes the rest: a stale cached plan; a missing or
+#: duplicate prepared statement.
 #: See https://www.postgresql.org/docs/current/errcodes-appendix.html
-_RETRIED_SQLSTATES: Final = frozenset(
-    {*(error.sqlstate for error in MISSING_SCHEMA), "42501", "0A000", "26000", "42P05"}
-)
+_RETRIED_SQLSTATES: Final = frozenset({"42501", "0A000", "26000", "42P05"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,7 +165,10 @@ def is_retryable(
             is_retryable(leaf, retry_on=retry_on, discard_on=discard_on)
             for leaf in error.exceptions
         )
-    if _sqlstate(error) in _RETRIED_SQLSTATES or is_unavailable(error):
+    sqlstate = _sqlstate(error)
+    # A migration can create what is missing.
+    lacks_schema = any(sqlstate == kind.sqlstate for kind in failures.MISSING_SCHEMA)
+    if lacks_schema or sqlstate in _RETRIED_SQLSTATES or is_unavailable(error):
         return True
     pydantic_errors = (
         kind for kind in type(error).__mro__ if _dotted_path(kind) in _DISCARDED_OF_PYDANTIC

@@ -14,7 +14,7 @@ from typing import Any, Final
 #: For each package, its deferred modules. Importing one must not need settings or models.
 DEFERRED: Final = {
     # The statements.
-    "store": ("breakers", "edits", "installation", "job_rows", "schedules"),
+    "store": ("breakers", "edits", "failures", "installation", "job_rows", "schedules"),
     "store.gates": ("admission", "dependencies", "hooks"),
     "store.maintenance": ("restores",),
     "store.shards": ("ids",),
