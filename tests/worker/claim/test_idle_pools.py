@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
+from datetime import timedelta
+from functools import partial
 
 import pytest
 
 from django_pgjobs import Limit
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.models import ActiveJob
-from tests.factories import pending_jobs
+from tests.factories import pending_job, pending_jobs, scheduled_job
 from tests.worker.job_mix import WorkerByName, mixed_registry, noop
 from tests.worker.stepped import options_of, stepped_worker
 
@@ -104,3 +106,38 @@ def test_a_burst_that_cannot_start_is_requeued_only_once(mailing):
     worker.claim(3)
 
     assert ActiveJob.objects.filter(status="blocked").count() == 2 + 4 + 8
+
+
+@pytest.fixture
+def beside_backlog(stepped_worker):
+    """Return a worker whose threads have a backlog, while its processes' queue is empty."""
+    registry = mixed_registry()
+    registry.add(JobDefinition(name="resize", function=noop, pool="processes", queue="images"))
+    options = options_of(queues={"default": 1, "images": 1}, process_concurrency=2)
+    worker = stepped_worker(options, registry, WorkerByName)
+    pending_jobs(20, job_name="mail")
+    assert set(worker.claim()) == {"mail"}
+    return worker
+
+
+def test_a_backlog_without_room_causes_no_claims_from_an_empty_queue(beside_backlog):
+    statements = beside_backlog.run(0.2)
+
+    assert "poll_queues" in statements
+    assert not {"claim_jobs", "claim_jobs_of_tenant", "stage_jobs"} & set(statements)
+
+
+@pytest.mark.parametrize("is_delayed", [False, True])
+def test_the_next_poll_beside_a_backlog_starts_a_job_that_has_room(beside_backlog, is_delayed):
+    create = partial(scheduled_job, due_in=timedelta(0)) if is_delayed else pending_job
+    job = create(job_name="resize", queue_name="images")
+
+    beside_backlog.run(0.015)
+
+    assert beside_backlog.has(job)
+
+
+def test_the_backlog_goes_on_when_a_slot_is_free(beside_backlog):
+    beside_backlog.run(0.2)
+
+    assert beside_backlog.finish("mail", pause=0) == ["mail"]
