@@ -43,16 +43,12 @@ def single_statements(
         wrappers[:] = [wrapper for wrapper in wrappers if wrapper is not supervise]
 
 
-def with_last_edit(execute: Execute, edit: Callable[[str], str]) -> Execute:
-    """Return a chain of wrappers that applies ``edit`` to the SQL after all of them have run."""
+def with_last_wrapper(execute: Execute, last: Execute) -> Execute:
+    """Return a chain of wrappers in which ``last`` runs after all the others."""
     if isinstance(execute, partial):
         wrapper, rest = _split(execute)
-        return partial(wrapper, with_last_edit(rest, edit))
-
-    def send(sql: Any, params: Any, many: bool, context: Any) -> Any:
-        return execute(edit(as_text(context["connection"].connection, sql)), params, many, context)
-
-    return send
+        return partial(wrapper, with_last_wrapper(rest, last))
+    return partial(last, execute)
 
 
 def _split(execute: partial[Any]) -> tuple[Execute, Execute]:

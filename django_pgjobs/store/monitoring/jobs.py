@@ -124,7 +124,7 @@ def read_usual_times(
     return {usual.job_name: usual for usual in usual_times}
 
 
-def job_query_comment(job_id: int) -> str:
+def job_query_comment(job_id: int | str) -> str:
     """Return the SQL comment that workers prepend to each query of a job."""
     return f"{JOB_COMMENT}{job_id} */"
 

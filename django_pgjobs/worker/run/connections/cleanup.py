@@ -39,7 +39,7 @@ from psycopg.pq import TransactionStatus
 
 from ....conf import get_shards
 from ....handler.context import JobContext, running_job
-from ....store.connections.execute_wrappers import with_last_edit
+from ....store.connections.execute_wrappers import with_last_wrapper
 from ....store.connections.placeholders import NumberedCursor
 from ....store.outages import is_unavailable
 from ..outcomes.reporting import errors_logged, log
@@ -353,9 +353,9 @@ class QueryMonitor:
         if isinstance(sql, str):
             _note_session_state(connection, sql, params, job)
             # Label the session with the job's id, in the query's text or else in its transaction.
-            # with_last_edit() adds the comment after the other execute wrappers have run.
+            # The comment is added after the other execute wrappers have run.
             if self._comments and not _prepares_statements(connection):
-                execute = with_last_edit(execute, partial(label_query, connection, job.id))
+                execute = with_last_wrapper(execute, partial(label_query, job.id))
             elif not connection.autocommit:
                 label_transaction(connection, job.id)
         else:

@@ -33,6 +33,7 @@ from psycopg.pq import TransactionStatus
 from ....adapters.psycopg import with_response_timeout
 from ....conf import get_shards
 from ....handler.context import running_job
+from ....store.connections.execute_wrappers import Execute, as_text
 from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
 from ....store.connections.poolers import is_behind_pooler, is_direct
 from ....store.connections.sessions import SessionOptions, connect_separately
@@ -44,6 +45,8 @@ from ...outages import LONGEST_PAUSE
 #: Whether the handler is running a query of its own outside a transaction. A pooler may send that
 #: query to a replica, where the worker can't see it.
 may_use_replica: Final = ContextVar("pgjobs_may_use_replica", default=False)
+
+_COMMENT_WITH_PLACEHOLDER: Final = job_query_comment("%s")
 
 #: Seconds that a session gets to end by itself after its query is cancelled.
 _ENDS_WITHIN: Final = 1.0
@@ -72,14 +75,27 @@ def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
             _uses_pgpool[wrapper.alias] = False
 
 
-def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
+def label_query(  # noqa: PLR0917 - Django sets the last five
+    job_id: int, execute: Execute, sql: Any, params: Any, many: bool, context: Any
+) -> Any:
     """Prefix a query with the comment by which a force stop finds the job's session.
 
     Behind Pgpool-II, add a second comment, which marks the session as one of Pgpool-II's.
     """
+    wrapper = context["connection"]
+    query = sql if isinstance(sql, str) else as_text(wrapper.connection, sql)
+    # psycopg caches the queries that it has parsed, by their text. So if it writes the values into
+    # the text itself, pass the id as one of them. A query that it will refuse keeps its error.
+    binds_on_client = issubclass(type(context["cursor"].cursor), psycopg.ClientCursor)
+    is_positional = not many and type(params) in {tuple, list}
+    if binds_on_client and is_positional and 0 < len(params) == query.count("%s"):
+        comment = _COMMENT_WITH_PLACEHOLDER
+        params = (job_id, *params)
+    else:
+        comment = job_query_comment(job_id)
     if _uses_pgpool.get(wrapper.alias):
-        return f"{job_query_comment(job_id)} {PGPOOL_COMMENT} {query}"
-    return f"{job_query_comment(job_id)} {query}"
+        comment = f"{comment} {PGPOOL_COMMENT}"
+    return execute(f"{comment} {query}", params, many, context)
 
 
 def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
