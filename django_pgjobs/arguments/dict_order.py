@@ -39,6 +39,10 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     arguments = json.loads(payload)
     objects: list[tuple[str, ...]] = []
     _collect_keys(arguments, objects)
+    if has_kwargs and len(objects) == 1:
+        # Most results are one flat dict, which has no runs to look for.
+        stored = _sort_like_jsonb(objects[0])
+        return None if stored == objects[0] else _format_positions(objects[0], stored)
     in_jsonb = {keys: _sort_like_jsonb(keys) for keys in set(objects)}
     # Without **kwargs, the handler can't see the order of the outermost object, so skip it.
     visible = objects[1:] if len(arguments) > 1 and not has_kwargs else objects
@@ -108,7 +112,7 @@ def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
 def _format_positions(keys: Iterable[str], stored: Iterable[str]) -> str:
     """Return the position of each key in jsonb's order, ``stored``, such as "2,0,1"."""
     positions = {key: str(position) for position, key in enumerate(stored)}
-    return ",".join(positions[key] for key in keys)
+    return ",".join(map(positions.__getitem__, keys))
 
 
 def _parse_positions(order: str) -> Iterator[list[int]]:

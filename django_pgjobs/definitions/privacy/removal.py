@@ -82,6 +82,8 @@ def clean_arguments(
     The result is None if there is nothing to remove. Otherwise it is a JSON object, whose
     ``payload`` and ``meta`` each have the entries to replace in that column, if there are any.
     """
+    if payload == "{}" and meta is None:
+        return None
     cleaned: dict[str, Any] = {}
     # A Celery task is stored as a message, whose parts are text.
     if definition is None or not definition.is_foreign:

@@ -386,7 +386,8 @@ class Finisher(ServiceThread):
                 self.reports.submit(attempt, None)
             else:
                 recorded.append(RecordedAttempt(attempt, outcome, job))
-        self.deaths += sum(attempt.reported_status == JobStatus.DEAD for attempt in recorded)
+        dead = [record for record in recorded if record.stored.status == JobStatus.DEAD]
+        self.deaths += sum(record.reported_status == JobStatus.DEAD for record in dead)
         after_write(self._finish_context, recorded)
 
     def _write_successes(self, batch: Sequence[Submission]) -> list[EndedJob]:

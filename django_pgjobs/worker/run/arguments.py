@@ -26,12 +26,12 @@ def read_current(
     arguments = read_arguments(
         job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
     )
-    if marks := read_meta_entry(job.meta, SAFE_TEXT):
+    if job.meta and (marks := read_meta_entry(job.meta, SAFE_TEXT)):
         arguments = restore_safe_text(arguments, marks, json.loads(job.payload))
     if older_job is not None:
         arguments = upcast_for_hook(definition, arguments, job.payload_version, older_job)
     elif definition.upcast is not None:
         arguments = definition.upcasted(arguments, job.payload_version)
-    if read_scheduled_slot(job.meta) is not None:
+    if job.meta and read_scheduled_slot(job.meta) is not None:
         arguments = from_scheduled_run(definition.receiver, arguments)
     return arguments

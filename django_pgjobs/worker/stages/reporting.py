@@ -5,6 +5,7 @@ from __future__ import annotations
 from ...states import Outcome
 from ...store.finish import UnsuccessfulEnding
 from ...store.monitoring.statistics import SUSPENDED
+from ..attempts import Attempt
 from ..finish.success_lines import find_success_limit
 from .interface import FinishContext, RecordedAttempt
 
@@ -23,24 +24,26 @@ def report(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> No
 
 def measure(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Count the attempts for the metrics and the admin's charts."""
-    finish_context.measurements.note_endings(
-        [
-            (record.attempt, _measured_outcome(record), record.reported_status)
-            for record in recorded
-        ]
-    )
+    endings: list[tuple[Attempt, str, str]] = []
+    for record in recorded:
+        if isinstance(record.outcome, UnsuccessfulEnding):
+            outcome = _measured_outcome(record.outcome, record.stored.outcome)
+            endings.append((record.attempt, outcome, record.reported_status))
+        else:
+            endings.append((record.attempt, record.stored.outcome, record.stored.status))
+    finish_context.measurements.note_endings(endings)
 
 
-def _measured_outcome(record: RecordedAttempt) -> str:
+def _measured_outcome(ending: UnsuccessfulEnding, stored: Outcome) -> str:
     """Return the outcome for the metrics.
 
     A real snooze, the retry of a failed step and a workflow's suspension are all stored as a
     snooze, but the metrics count them separately.
     """
-    if isinstance(record.outcome, UnsuccessfulEnding) and record.stored.outcome == Outcome.SNOOZED:
-        if record.outcome.retries_without_counting:
+    if stored == Outcome.SNOOZED:
+        if ending.retries_without_counting:
             # A step has failed, and is retried without counting the attempt.
             return Outcome.FAILED
-        if record.outcome.is_suspension:
+        if ending.is_suspension:
             return SUSPENDED
-    return record.stored.outcome
+    return stored

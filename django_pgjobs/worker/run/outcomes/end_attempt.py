@@ -179,7 +179,7 @@ def _encode_result(attempt: Attempt, result: Any, outcome: Success) -> str:
 
 
 def _add_to_meta(outcome: Success, name: str, value: object) -> None:
-    entries = json.loads(outcome.cleaned_arguments or "{}")
+    entries = json.loads(outcome.cleaned_arguments) if outcome.cleaned_arguments else {}
     entries.setdefault("meta", {})[name] = value
     outcome.cleaned_arguments = encode(entries)
 
