@@ -153,7 +153,8 @@ def _drop_elapsed_rate_limit_uses() -> None:
 
 def recount_quotas() -> None:
     """Update the job counts of all quotas, as the maintenance process does every second."""
-    if not may_have_quotas():
+    # A worker's role may not update quotas, even if there are none.
+    if not may_have_quotas() or not Quota.objects.exists():
         return
     # Clearing counted_at makes every quota due for a count.
     quota_count = Quota.objects.update(counted_at=None)
