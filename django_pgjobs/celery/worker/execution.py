@@ -43,6 +43,7 @@ from ...worker.run.connections.reuse import (
     stop_reusing_sessions,
 )
 from ...worker.run.outcomes.failures import classify, requeued
+from ...worker.run.outcomes.repeated_mail import with_queued_mail
 from ...worker.run.stopping.deadlines import DeadlineWatch
 from .. import internals
 from ..connections import start_keeping_connections
@@ -156,7 +157,7 @@ def _ending_for_error(
         failure = tracer_result[1]
         traceback = with_stderr(failure.traceback, error, attempt.context)
         ending = replace(ending, traceback=traceback)
-    return ending
+    return with_queued_mail(attempt, ending, error)
 
 
 @cache

@@ -32,6 +32,7 @@ from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 from ...definitions.definition import JobDefinition
 from ...exceptions import JobTimeout, ProcessDied
 from ...handler.context import is_final_error, mark_final_error
+from ...handler.queued_mail import forget_mail
 from ...handler.shutdowns import SIGNAL_SPREAD
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt
@@ -90,6 +91,8 @@ class Handover:
     def wrap_callbacks(self, options: dict[str, Any]) -> dict[str, Any]:
         """Return the options of the pool's ``apply_async``, with callbacks that end the job."""
         self.started_at = monotonic()
+        # Only the run knows which mail a retry may leave out, and tells that in its outcome.
+        forget_mail(self.attempt.context)
         return options | {
             "callback": partial(self._on_return, options["callback"]),
             "error_callback": partial(self._on_error, options["error_callback"]),
