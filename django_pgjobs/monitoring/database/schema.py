@@ -121,7 +121,10 @@ def command_error_for(error: Exception) -> CommandError:
     """Convert a database error to a CommandError that says what to do."""
     match error.__cause__ or error:
         case psycopg.errors.InsufficientPrivilege():
-            advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
+            advice = (
+                "Use a role with the privileges that manage.py pgjobs_roles prints. "
+                "Some commands need the owner of the tables."
+            )
         case psycopg.errors.ReadOnlySqlTransaction() | psycopg.NotSupportedError() if (
             is_unavailable(error)
         ):
