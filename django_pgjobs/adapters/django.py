@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import Context
+from datetime import UTC
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final
@@ -90,31 +91,29 @@ def _probe_redis_pools() -> bool:
 REDIS_POOLS: Final = Assumption("Django", "each job reconnects to Redis", _probe_redis_pools)
 
 
-def may_have_language() -> bool:
-    """Return False if no language was ever activated in this context. Needs ``LOCALES``."""
-    return _was_ever_set(trans_real)
+def may_have_locale() -> bool:
+    """Return False if this context never activated a language or time zone. Needs ``LOCALES``."""
+    languages: Any = trans_real
+    zones: Any = timezone
+    # Read the context variables behind asgiref's Local, which is slow to report a missing value.
+    return (
+        languages._active._storage._data.get(None) is not None
+        or zones._active._storage._data.get(None) is not None
+    )
 
 
-def may_have_time_zone() -> bool:
-    """Return False if no time zone was ever activated in this context. Needs ``LOCALES``."""
-    return _was_ever_set(timezone)
-
-
-def _was_ever_set(module: Any) -> bool:
-    # Read the context variable behind asgiref's Local, which is slow to report a missing value.
-    return module._active._storage._data.get(None) is not None
+def _notices(activate: Callable[[], None]) -> bool:
+    had_locale = may_have_locale()
+    activate()
+    return may_have_locale() and not had_locale
 
 
 def _probe_locales() -> bool:
-    before = may_have_language(), may_have_time_zone()
-    trans_real.deactivate_all()
-    timezone.activate(timezone.get_fixed_timezone(0))
-    return not any(before) and may_have_language() and may_have_time_zone()
+    activations = trans_real.deactivate_all, partial(timezone.activate, UTC)
+    return all(Context().run(_notices, activate) for activate in activations)
 
 
-LOCALES: Final = Assumption(
-    "asgiref", "enqueues are slower", lambda: Context().run(_probe_locales)
-)
+LOCALES: Final = Assumption("asgiref", "enqueues are slower", _probe_locales)
 
 
 def explain_changed_internals() -> list[str]:

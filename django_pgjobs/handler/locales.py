@@ -11,35 +11,26 @@ from typing import Any
 from django.conf import settings
 from django.utils import timezone, translation
 
-from ..adapters.django import LOCALES, may_have_language, may_have_time_zone
+from ..adapters.django import LOCALES, may_have_locale
 from ..schema.job_meta import ACTIVE_ZONE, LANGUAGE, read_meta_entry
 
 
 def describe_locale() -> dict[str, Any]:
     """Return the entries for a new job's meta. A default needs no activation, so it has none."""
-    entries: dict[str, Any] = {}
     # Asking Django for the defaults would take a third of the time of prepare().
-    can_tell = LOCALES.holds
-    if not can_tell or may_have_language():
-        entries |= _describe_language()
-    if not can_tell or may_have_time_zone():
-        entries |= _describe_zone()
-    return entries
-
-
-def _describe_language() -> dict[str, Any]:
+    if LOCALES.holds and not may_have_locale():
+        return {}
+    entries: dict[str, Any] = {}
     language = translation.get_language() if settings.USE_I18N else None
-    return {} if language in {None, settings.LANGUAGE_CODE} else {LANGUAGE: language}
-
-
-def _describe_zone() -> dict[str, Any]:
+    if language is not None and language != settings.LANGUAGE_CODE:
+        entries[LANGUAGE] = language
     zone: tzinfo = timezone.get_current_timezone()
     name = "UTC" if zone is UTC else getattr(zone, "key", None)
     if name is not None and name != settings.TIME_ZONE:
-        return {ACTIVE_ZONE: name}
-    if name is None and isinstance(zone, fixed_offset):
-        return {ACTIVE_ZONE: [zone.utcoffset(None).total_seconds(), zone.tzname(None)]}
-    return {}
+        entries[ACTIVE_ZONE] = name
+    elif name is None and isinstance(zone, fixed_offset):
+        entries[ACTIVE_ZONE] = [zone.utcoffset(None).total_seconds(), zone.tzname(None)]
+    return entries
 
 
 @contextmanager

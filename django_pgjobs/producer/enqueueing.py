@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from datetime import datetime, timedelta
-from functools import partial
 from typing import Any, Final
 
 from django.db import connections, transaction
@@ -175,7 +174,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
     if not fits_fast_path(job):
         return enqueue_all([job])[0]
     with on_common_shard([job]) if get_settings().shards else nullcontext():
-        around_insert = partial(_savepoint_if_grouped, job)
+        around_insert = _savepoint_for_group if job.group_key else nullcontext
         with fast_enqueue(job, around_all=around_insert) as inserted:
             if inserted is not None:
                 return EnqueuedJob(inserted.id, job.job_name, created=True)
@@ -221,15 +220,14 @@ def _write_to_shards(by_shard: dict[str, list[EnqueueRequest]]) -> None:
                 run_pipeline(requests)
 
 
-def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
+def _savepoint_for_group() -> AbstractContextManager[None]:
     """Return a savepoint for a job in a group, if the caller has a transaction open.
 
     If the enqueue fails, that transaction then stays usable, as it does after a bulk insert.
     """
-    if job.group_key:
-        alias = get_settings().database
-        if is_in_transaction(connections[alias]):
-            return transaction.atomic(using=alias)
+    alias = get_settings().database
+    if is_in_transaction(connections[alias]):
+        return transaction.atomic(using=alias)
     return nullcontext()
 
 
