@@ -12,7 +12,7 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, operations, signals
-from django_pgjobs.handler.context import load_parents
+from django_pgjobs.handler.results import load_parents
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.operations.actions import iter_redrives, redrives

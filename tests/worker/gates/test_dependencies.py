@@ -10,7 +10,7 @@ from django.db import transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
-from django_pgjobs.handler.context import load_parents
+from django_pgjobs.handler.results import load_parents
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
