@@ -13,6 +13,7 @@ from .execute import (
     fetch_row,
     fetch_rows,
     fetch_value,
+    run,
 )
 from .history import read_lifetimes
 
@@ -48,10 +49,11 @@ def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
     return int(fetch_value(connection, "administer/erase_attempts", {"ids": bigints(ids)}))
 
 
-def erase_text(connection: Executor, text: str) -> int:
+def erase_text(connection: Executor, text: str) -> tuple[int, int]:
     """Remove a string from the records that don't belong to a single job.
 
     They include the audit log, batch names, the reasons of pauses, and keys. ``text`` is a regular
-    expression. Return the number of audit log entries that were changed.
+    expression. Return the number of changed audit log entries, and that of the other records.
     """
-    return int(fetch_value(connection, "administer/erase_text", {"text": text}))
+    ((entries, records),) = run(connection, "administer/erase_text", {"text": text})
+    return entries, records

@@ -297,7 +297,7 @@ FROM erased
 -- of bulk actions and pauses, and the saved results of deleted jobs. It deletes the keys that contain it,
 -- and what limits and circuit breakers have counted for them.
 --
--- Returns the number of audit log `entries` that were changed.
+-- Returns the number of audit log `entries` that were changed, and that of the other lasting `records`.
 -- Locks   those rows, until commit.
 WITH entries AS (
     UPDATE admin_audit_log
@@ -315,50 +315,60 @@ acts AS (
     UPDATE bulk_acts
     SET reason = ''
     WHERE @mentions(bulk_acts.reason)
+    RETURNING 1
 ),
 pauses AS (
     UPDATE queue_config
     SET pause_reason = ''
     WHERE @mentions(queue_config.pause_reason)
+    RETURNING 1
 ),
 job_pauses AS (
     UPDATE pgjobs_job_pauses AS pause
     SET pause_reason = ''
     WHERE @mentions(pause.pause_reason)
+    RETURNING 1
 ),
 batches AS (
     UPDATE job_batches
     SET name = ''
     WHERE @mentions(job_batches.name)
+    RETURNING 1
 ),
 keys AS (
     DELETE FROM job_keys
     WHERE @mentions(job_keys.idempotency_key)
+    RETURNING 1
 ),
 uses AS (
     DELETE FROM limit_uses
     WHERE @mentions(limit_uses.gate)
+    RETURNING 1
 ),
 breaker_keys AS (
     DELETE FROM breakers
     WHERE breakers.keyed_by IS NOT NULL
         AND @mentions(concat_ws(' ', breakers.name, breakers.reason))
+    RETURNING 1
 ),
 breaker_reasons AS (
     UPDATE breakers
     SET reason = ''
     WHERE breakers.keyed_by IS NULL
         AND @mentions(breakers.reason)
+    RETURNING 1
 ),
 results AS (
     UPDATE job_dependencies
     SET result = @ERASED_RESULT
     WHERE @json_mentions(job_dependencies.result)
+    RETURNING 1
 ),
 batch_results AS (
     UPDATE pgjobs_batch_outcomes AS kept
     SET result = @ERASED_RESULT
     WHERE @json_mentions(kept.result)
+    RETURNING 1
 ),
 changes AS (
     DELETE FROM pgjobs_gate_changes
@@ -376,10 +386,26 @@ alerts AS (
     SET state = '{}',
         watcher_id = ''
     WHERE @json_mentions(pgjobs_alerts.state)
+    RETURNING 1
 ),
 outcomes AS (
     DELETE FROM outcome_counts
     WHERE @mentions(outcome_counts.subject)
+    RETURNING 1
 )
-SELECT count(*) AS entries
-FROM entries
+SELECT (SELECT count(*) FROM entries) AS entries,
+    count(*) AS records
+FROM (
+    TABLE acts
+    UNION ALL TABLE pauses
+    UNION ALL TABLE job_pauses
+    UNION ALL TABLE batches
+    UNION ALL TABLE keys
+    UNION ALL TABLE uses
+    UNION ALL TABLE breaker_keys
+    UNION ALL TABLE breaker_reasons
+    UNION ALL TABLE results
+    UNION ALL TABLE batch_results
+    UNION ALL TABLE alerts
+    UNION ALL TABLE outcomes
+) AS changed

@@ -203,10 +203,15 @@ class Command(ShardCommand):
         # A tenant's key is the string, such as an email address, that its id stands for.
         if previewed.tenant_keys:
             self.warn(f"Jobs that would lose only their tenant's key: {previewed.tenant_keys:,}.")
+        if previewed.records:
+            self.warn(
+                "Other records that would lose the text, such as batch names and audit log "
+                f"entries: {previewed.records:,}."
+            )
         # An uncertain match may be someone else's data, so it is reported but not erased.
         if doubts := previewed.uncertain + previewed.uncertain_records:
             self.warn(_describe_doubts(doubts))
-        elif not (previewed.jobs or previewed.tenant_keys):
+        elif not (previewed.jobs or previewed.tenant_keys or previewed.records):
             self.warn(_NOTHING_MATCHED)
         return previewed.jobs
 
@@ -425,6 +430,8 @@ def _format_erasure(erasure: Erasure) -> Iterator[str]:
     yield f"attempts erased: {erasure.attempts}"
     yield f"schedules deleted: {erasure.schedules}"
     yield f"audit log entries erased: {erasure.entries}"
+    if erasure.records:
+        yield f"other records erased: {erasure.records}"
     yield from (f"file kept: {name}" for name in erasure.kept_files)
 
 

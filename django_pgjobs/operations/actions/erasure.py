@@ -143,6 +143,8 @@ class Erasure:
         tenant_keys: the number of other jobs that lost only their tenant's key, which is the text.
         skipped_values: the person's values that are blank and selected nothing, as in "tag",
             "argument phone" or "text".
+        records: the number of other rows that lost the text, such as a batch's name, the reason
+            of a pause or a key.
     """
 
     jobs: int = 0
@@ -160,6 +162,7 @@ class Erasure:
     uncertain_records: list[str] = field(default_factory=list)
     tenant_keys: int = field(default=0, metadata=ADDED_FIELD)
     skipped_values: tuple[str, ...] = field(default=(), metadata=ADDED_FIELD)
+    records: int = field(default=0, metadata=ADDED_FIELD)
 
 
 def erase(
@@ -247,7 +250,10 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
     tenants = search.tenants
     # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
     patterns = [*search.texts.patterns.values()] if tenants is None else []
-    erasure.entries += sum(erase_text(connection, pattern) for pattern in patterns)
+    for pattern in patterns:
+        entries, records = erase_text(connection, pattern)
+        erasure.entries += entries
+        erasure.records += records
     if patterns:
         erasure.entries += erase_names(search.select_admin_entries, erasure.unreached)
         if may_override_keys(connection):
@@ -268,7 +274,9 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
 
 @on_all_shards
 def preview(*persons: Person) -> Erasure:
-    """Search like ``erase``, but change nothing. In the result, ``jobs`` includes schedules.
+    """Search like ``erase``, but change nothing.
+
+    In the result, ``jobs`` includes schedules, and ``records`` includes audit log entries.
 
     Raises:
         OperationError: row-level security may hide some of them from this process.
@@ -278,12 +286,14 @@ def preview(*persons: Person) -> Erasure:
     jobs, schedules = search.find_all()
     ids = {*jobs, *find_erasable_hooks(jobs)}
     total = len(ids) + len(schedules + search.find_results_without_job())
-    return Erasure(
+    previewed = Erasure(
         jobs=total,
         tenant_keys=search.tenant_keys.count_jobs(without=ids),
         uncertain=search.find_doubtful(ids),
         uncertain_records=search.find_doubtful_records(ids) + GateKeys(search, jobs).doubtful,
     )
+    previewed.records = search.count_matching_records()
+    return previewed
 
 
 def find_matches(persons: list[Person]) -> list[set[Subject]]:

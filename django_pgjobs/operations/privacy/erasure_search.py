@@ -229,6 +229,10 @@ class Search:
         record_ids = (key for kind, key in remaining if kind == _RECORD)
         return sorted({label for label, _position in record_ids})
 
+    def count_matching_records(self) -> int:
+        """Return in how many rows ``find_doubtful_records`` has found a text for certain."""
+        return len(self._matched_ids(_RECORD))
+
     def _search_records(self, location: DataLocation, known_job_ids: set[int]) -> None:
         """Search one table of records for the texts, except rows copied from the known jobs."""
         rows = _with_text(location.model.objects.all()).filter(self._may_have_text)

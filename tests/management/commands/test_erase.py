@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import io
+import re
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from uuid import UUID
 
 import pytest
-from django.core.management import CommandError
+from django.core.management import CommandError, call_command
 
+from django_pgjobs import enqueue_batch
 from django_pgjobs.definitions.privacy.encryption import new_key
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, JobBatch
 from django_pgjobs.operations import Person, erase
 from tests.app.jobs import collect
 from tests.management.calls import answer
@@ -121,3 +123,16 @@ def test_a_dry_run_refuses_a_reason_that_the_erasure_would():
     assert count("--tag=user:13", reason="Request 12") == 0
     with pytest.raises(CommandError, match="reason"):
         count("--tag=user:13", reason="x" * 10_001)
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+@pytest.mark.parametrize(("text", "is_found"), [("Zelda Quist", True), ("Yara Quist", False)])
+def test_a_match_outside_of_jobs_is_reported(dry_run, text, is_found):
+    enqueue_batch([collect.prepare(value=1)], name="Bonus Zelda Quist")
+    output = io.StringIO()
+
+    call_command("pgjobs_erase", text=[text], dry_run=dry_run, stdout=output, stderr=output)
+
+    assert bool(re.search(r"(?i)other records.*: 1\b", output.getvalue())) == is_found
+    assert ("Nothing matched" in output.getvalue()) != is_found
+    assert (JobBatch.objects.get().name == "") == (is_found and not dry_run)
