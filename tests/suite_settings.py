@@ -16,10 +16,7 @@ def known_settings():
     Such a revision refuses the settings that it lacks. If it has versioned defaults, it gets the
     newest, which come closest to the rules of the oracles.
     """
-    try:
-        from django_pgjobs.conf.values import PgJobsSettings
-    except ModuleNotFoundError:
-        return {}
+    from django_pgjobs.conf import PgJobsSettings
 
     known = {field.name.upper() for field in fields(PgJobsSettings)}
     settings = {name: value for name, value in base_settings().items() if name in known}

@@ -195,7 +195,7 @@ def _markdown(text: str) -> str:
 
 def _settings(keys: list[str]) -> Iterator[str]:
     """Tabulate settings, each with the ``#:`` comment above its field."""
-    module = _package()["conf.values"]
+    module = _package()["conf.default_settings"]
     rows = ["| Key | Default | Description |", "|---|---|---|"]
     for key in keys:
         field = module["PgJobsSettings"][key.lower()]

@@ -11,7 +11,7 @@ from django.core.checks import CheckMessage, Warning, register
 
 from ..celery.loading import is_transport_in_settings
 from ..conf import get_settings, has_valid_settings
-from ..conf.values import PgJobsSettings
+from ..conf.default_settings import PgJobsSettings
 from ..definitions.definition import JobDefinition
 from ..definitions.discovery import has_tasks_modules, has_unique_for_in_tasks_modules
 from ..definitions.registry import registry

@@ -20,8 +20,8 @@ from django.utils.module_loading import import_string
 from ..utils.parsing import ParseError, parse_integer, parse_list, short_repr
 from ..utils.parsing.suggestions import suggest
 from ..utils.parsing.tenants import parse_tenant
+from .default_settings import PgJobsSettings
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
-from .values import PgJobsSettings
 
 __all__ = [
     "LOGS_KEPT",

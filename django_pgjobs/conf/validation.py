@@ -16,7 +16,7 @@ from django.core.exceptions import ImproperlyConfigured
 from ..utils.parsing import short_repr
 
 if TYPE_CHECKING:
-    from .values import PgJobsSettings
+    from .default_settings import PgJobsSettings
 
 #: Valid queue names: up to 63 letters, digits, ``_``, ``.``, ``:`` and ``-``.
 QUEUE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,62}")

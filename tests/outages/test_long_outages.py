@@ -11,7 +11,7 @@ from threading import Event
 
 import pytest
 
-from django_pgjobs.conf.values import PgJobsSettings
+from django_pgjobs.conf.default_settings import PgJobsSettings
 from django_pgjobs.management.worker_process import LONGEST_DRAIN
 from tests.fixtures.database import url_of
 from tests.fixtures.workers import PATIENCE, wait_until

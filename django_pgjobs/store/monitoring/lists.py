@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ...conf.values import PgJobsSettings
+from ...conf.default_settings import PgJobsSettings
 from ...schema.gate_names import LIMIT
 from ..execute import Executor, JobId, fetch_rows, fetch_values, run
 from ..history import CLOCK_SKEW
