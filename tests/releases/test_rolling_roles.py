@@ -46,7 +46,13 @@ def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, rol
     grant(upgraded, previous, role, *ROLES)
 
     # Today's migrations replace these functions in place, which its doctor reports.
-    replaced = ["enqueue_hook", "pgjobs_after_end", "pgjobs_enqueue", "pgjobs_next_of_group"]
+    replaced = [
+        "enqueue_hook",
+        "pgjobs_after_end",
+        "pgjobs_enqueue",
+        "pgjobs_jobs_with_key",
+        "pgjobs_next_of_group",
+    ]
     assert sorted(finding["text"] for finding in findings(upgraded, previous)) == [
         f"The function {name} differs from the migrations." for name in replaced
     ]
