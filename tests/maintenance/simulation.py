@@ -25,15 +25,21 @@ SCHEDULERS = 3
 KILLS = 100
 
 
-def schedule_for_ever(conninfo: str) -> None:
-    """Fire the schedules that are due by the simulated clock, until killed."""
+def new_scheduler():
+    """Return a scheduler. Forks inherit it, or they would be killed while still importing."""
     from django_pgjobs.definitions.registry import Registry
     from django_pgjobs.definitions.schedules.slots import Defaults
     from django_pgjobs.maintenance.cron.scheduler import Scheduler
+    from django_pgjobs.utils.deferred import import_deferred_modules
 
-    scheduler = Scheduler(
+    import_deferred_modules()
+    return Scheduler(
         registry=Registry(), defaults=Defaults(queue="default", max_attempts=3), listen=False
     )
+
+
+def schedule_for_ever(scheduler, conninfo: str) -> None:
+    """Fire the schedules that are due by the simulated clock, until killed."""
     with psycopg.connect(conninfo, autocommit=True) as connection:
         connection.execute(f"SET application_name = 'scheduler {os.getpid()}'")
         while True:
@@ -41,13 +47,13 @@ def schedule_for_ever(conninfo: str) -> None:
             scheduler.run_once(connection, batch_size=10, now=now)
 
 
-def fork(conninfo: str) -> int:
+def fork(scheduler, conninfo: str) -> int:
     """Start a scheduler and return its process id."""
     pid = os.fork()
     if pid:
         return pid
     try:
-        schedule_for_ever(conninfo)
+        schedule_for_ever(scheduler, conninfo)
     finally:
         os._exit(1)
 
@@ -78,7 +84,8 @@ def run(conninfo: str, seed: int) -> None:
     """Run the clock and kill schedulers until every tick has passed and enough were killed."""
     chance = random.Random(seed)
     connection = psycopg.connect(conninfo, autocommit=True)
-    pids = [fork(conninfo) for _ in range(SCHEDULERS)]
+    scheduler = new_scheduler()
+    pids = [fork(scheduler, conninfo) for _ in range(SCHEDULERS)]
     minutes, kills, in_transaction = list(times(chance)), 0, 0
     try:
         while minutes or kills < KILLS:
@@ -90,9 +97,11 @@ def run(conninfo: str, seed: int) -> None:
                 victim = chance.randrange(SCHEDULERS)
                 in_transaction += kill(connection, pids[victim])
                 kills += 1
-                pids[victim] = fork(conninfo)
+                pids[victim] = fork(scheduler, conninfo)
         deadline = time.monotonic() + 30
-        query = "SELECT count(*) FROM cron_schedules WHERE next_run_at <= %s"
+        query = (
+            "SELECT count(*) FROM cron_schedules WHERE next_run_at IS NULL OR next_run_at <= %s"
+        )
         while connection.execute(query, [now]).fetchone() != (0,):
             assert time.monotonic() < deadline, "The schedulers do not get ready."
             time.sleep(0.05)
