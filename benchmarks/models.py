@@ -12,6 +12,10 @@ class Order(models.Model):
     total = models.IntegerField(default=0)
     saved_at = models.DateTimeField(null=True)
 
+    class Meta:
+        # The site of `rivals` has this model in an app of its own.
+        app_label = "benchmarks"
+
     def __str__(self) -> str:
         return f"Order {self.pk}"
 

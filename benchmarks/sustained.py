@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Final
 
 import psycopg
@@ -30,9 +30,11 @@ def run(context: Context) -> None:
         our_database(context.server_url, "sustained") as url,
         psycopg.connect(url, autocommit=True) as connection,
         TemporaryDirectory() as directory,
+        TemporaryFile("w") as output,
     ):
         log = Path(directory) / "claims"
-        with worker("--maintain", program=("-m", "benchmarks.claim_log", str(log))) as child:
+        program = ("-m", "benchmarks.claim_log", str(log))
+        with worker("--maintain", program=program, log_level="INFO", log=output) as child:
             held, fast = _search(context, PacedLoad(connection, child, log))
         assert not connection.execute(_FAILED).rowcount, "Jobs failed, so the results are invalid."
     _print(context, "sustained_runs", "every run, in order")

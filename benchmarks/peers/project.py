@@ -37,7 +37,7 @@ _LAPS: Final = 3
 
 _OURS: Final = "django-pgjobs"
 _COMMANDS: Final = {
-    _OURS: "django pgjobs_worker --maintain",
+    _OURS: "django pgjobs_worker",
     "celery": f"celery -A {__package__}.adapters.shop.tasks worker -l INFO "
     f"--include {__package__}.adapters.cms.tasks",
     "huey": "django run_huey",

@@ -76,7 +76,7 @@ _DRIVER: Final = "psycopg[binary]"
 #: Ours comes first. A pool of Celery or huey has either processes or threads, so they get both.
 RIVALS: Final = {
     "django-pgjobs": _Rival(
-        (), "django pgjobs_worker --maintain", _with_threads(f"--processes {_CORES} --concurrency")
+        (), "django pgjobs_worker", _with_threads(f"--processes {_CORES} --concurrency")
     ),
     "celery": _Rival(
         ("celery[redis]", _DRIVER),

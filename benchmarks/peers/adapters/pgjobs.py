@@ -12,7 +12,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.store.connections.sessions import connect
 
-from .driving import BATCH, IS_STEADY, drive
+from .driving import BATCH, drive
 
 
 class PgJobs:
@@ -38,8 +38,7 @@ class PgJobs:
 
     def work(self) -> None:
         """Replace this process with the worker."""
-        arguments = ["pgjobs_worker", "--maintain"] if IS_STEADY else ["pgjobs_worker"]
-        os.execv(sys.executable, [sys.executable, "-m", "django", *arguments])  # noqa: S606
+        os.execv(sys.executable, [sys.executable, "-m", "django", "pgjobs_worker"])  # noqa: S606
 
     def nothing(self) -> None:
         """Enqueue in autocommit."""

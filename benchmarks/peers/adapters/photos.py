@@ -14,7 +14,7 @@ from django.core.wsgi import get_wsgi_application
 from .django_settings import peer
 
 _WORKERS = {
-    "django-pgjobs": ("pgjobs_worker", "--maintain"),
+    "django-pgjobs": ("pgjobs_worker",),
     "procrastinate": ("procrastinate", "worker"),
     "django-tasks-db": ("db_worker",),
 }

@@ -11,7 +11,7 @@ from django.core.management import call_command
 
 
 def _load(count: int) -> float:
-    from ....models import Order  # noqa: PLC0415
+    from .models import Order  # noqa: PLC0415
     from .tasks import enqueue  # noqa: PLC0415
 
     first, *others = Order.objects.bulk_create(Order() for _ in range(count))

@@ -16,12 +16,11 @@ _REDIS = os.environ["BENCHMARK_BROKER"]
 SECRET_KEY = common.SECRET_KEY
 DEFAULT_AUTO_FIELD = common.DEFAULT_AUTO_FIELD
 DATABASES = {"default": {**common.DATABASES["default"], "CONN_MAX_AGE": 600 if _IS_TUNED else 0}}
-INSTALLED_APPS = ["benchmarks", __package__]
+INSTALLED_APPS = [__package__]
 
 match common.peer:
     case "django-pgjobs":
         INSTALLED_APPS += ["django_pgjobs"]
-        PGJOBS = {"JOB_MODULES": [f"{__package__}.tasks"]}
     case "celery":
         CELERY_BROKER_URL = _REDIS
         if _IS_TUNED:
