@@ -197,7 +197,7 @@ def test_wrong_settings_are_reported_at_the_start(settings, given, check):
 
 
 @with_each
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_queue_is_handed_over_whole_and_taken_back(lane, processes):
     def produce(first):
         enqueue_many(echo.prepare(number) for number in range(first, first + 10))

@@ -104,7 +104,7 @@ KINDS_OF_ZONES = [
 ]
 ZONES = [
     *(pytest.param(lambda zone=zone: [zone], id=zone) for zone in KINDS_OF_ZONES),
-    pytest.param(distinct_zones, id="all", marks=pytest.mark.slow),
+    pytest.param(distinct_zones, id="all", marks=pytest.mark.exhaustive),
 ]
 
 

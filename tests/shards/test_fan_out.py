@@ -20,7 +20,7 @@ from .conftest import make_shard
 
 __all__ = ["smtp"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 PAGE = DOCS / "operate" / "sharding.md"
 

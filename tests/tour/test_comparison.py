@@ -10,6 +10,7 @@ import pytest
 pytest.importorskip("redis")
 
 from tests.fixtures.database import url_of
+from tests.tiers import sample
 from tests.tour.comparison import HOSTS, compare, redis_server
 
 pytestmark = pytest.mark.slow
@@ -26,6 +27,6 @@ def environment(connection):
         }
 
 
-@pytest.mark.parametrize("host", HOSTS)
+@pytest.mark.parametrize("host", ["async", *sample(host for host in HOSTS if host != "async")])
 def test_code_behaves_in_a_job_as_in_a_command(environment, host):
     assert compare(host, environment) == {}

@@ -9,6 +9,7 @@ from django.core.management import CommandError, call_command
 
 from django_pgjobs.monitoring.database.plans import judge_statements
 from django_pgjobs.store.monitoring.explain import routine_statements
+from tests.tiers import sample
 
 
 def fill(connection, jobs: int, *, analyze: bool = True) -> None:
@@ -34,7 +35,7 @@ def test_every_statement_is_planned_well(connection):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("analyze", [True, False], ids=["analyzed", "never analyzed"])
+@pytest.mark.parametrize("analyze", sample([False, True]), ids=["never analyzed", "analyzed"])
 @pytest.mark.parametrize(
     ("index", "name"),
     [

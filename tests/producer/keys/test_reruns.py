@@ -31,6 +31,7 @@ DECLARED = {"debounce": {"debounce": 5}, "replace": {}, "atomic": {"atomic": Tru
 looping_kinds = pytest.mark.parametrize("kind", ["debounce", "replace", "atomic"])
 poller_kinds = pytest.mark.parametrize("kind", ["debounce", "replace", "plain"])
 all_kinds = pytest.mark.parametrize("kind", DECLARED)
+sampled_kinds = pytest.mark.parametrize("kind", sample(DECLARED))
 
 
 @dataclass
@@ -111,7 +112,7 @@ class TestSameArguments:
         assert caplog.text.count("allow_rerun=True") == 1
 
     @pytest.mark.slow
-    @all_kinds
+    @sampled_kinds
     def test_allow_rerun_has_no_limit(self, unique):
         runs = count(1)
 
@@ -245,7 +246,7 @@ class TestTimes:
 
     @pytest.mark.slow
     @looping_kinds
-    @pytest.mark.parametrize("offset", [timedelta(0), timedelta(hours=1)])
+    @pytest.mark.parametrize("offset", sample([timedelta(0), timedelta(hours=1)]))
     def test_a_time_that_follows_the_clock_ends(self, unique, offset):
         @unique
         def index():
@@ -272,7 +273,7 @@ class TestTimes:
 
 class TestCommitHooks:
     @pytest.mark.slow
-    @all_kinds
+    @sampled_kinds
     @pytest.mark.parametrize(("delay", "stride"), sample([(None, 1), (5, 0)]))
     def test_a_helper_enqueues_every_next_run(self, unique, delay, stride):
         runs = count(1)

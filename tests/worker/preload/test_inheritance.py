@@ -72,6 +72,7 @@ def test_so_is_a_connection_that_the_template_opens_later(shop, port):
     assert worker.output().count(f"127.0.0.1 port {port}") == 1
 
 
+@pytest.mark.exhaustive
 def test_datagram_and_listening_sockets_are_left_alone(shop, port):
     code = f"""
         import socket
@@ -117,6 +118,7 @@ def test_children_do_not_share_the_queues_of_a_process_executor(shop):
     assert worker.wait() == 0
 
 
+@pytest.mark.exhaustive
 def test_an_executor_from_a_startup_hook_is_each_childs_own(shop):
     worker = shop.start("""
         from concurrent.futures import ProcessPoolExecutor
@@ -133,6 +135,7 @@ def test_an_executor_from_a_startup_hook_is_each_childs_own(shop):
     assert worker.wait() == 0
 
 
+@pytest.mark.exhaustive
 def test_a_pipe_that_is_only_written_to_or_is_garbage_is_left_alone(shop):
     shop.start("""
         import gc, multiprocessing, subprocess
@@ -189,6 +192,7 @@ NATIVE_THREADS = """
 """
 
 
+@pytest.mark.exhaustive
 def test_the_lost_threads_of_a_c_library_are_named_and_preloading_goes_on(shop):
     code = """
         for name in (b"careless-0", b"careless-1", b"careful", None):
@@ -203,6 +207,7 @@ def test_the_lost_threads_of_a_c_library_are_named_and_preloading_goes_on(shop):
     assert "careful" not in worker.output()
 
 
+@pytest.mark.exhaustive
 def test_numpy_gets_no_warning_because_its_threads_survive_a_fork(shop):
     pytest.importorskip("numpy")
     shop.processes.environment["OPENBLAS_NUM_THREADS"] = "2"

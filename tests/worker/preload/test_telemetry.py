@@ -9,6 +9,8 @@ from threading import Thread
 
 import pytest
 
+from tests.tiers import sample
+
 pytestmark = pytest.mark.slow
 
 SETTINGS = """
@@ -66,7 +68,7 @@ def sentry():
         server.shutdown()
 
 
-@pytest.mark.parametrize("options", [[], ["--processes=2"]], ids=["alone", "supervised"])
+@pytest.mark.parametrize("options", sample([[], ["--processes=2"]]), ids=["alone", "supervised"])
 def test_each_error_and_span_is_reported_once(shop, sentry, options):
     worker = shop.start(JOBS, *options, settings=SETTINGS.format(port=sentry.server_port))
 

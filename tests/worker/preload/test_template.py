@@ -47,6 +47,7 @@ def test_the_project_is_loaded_once_and_each_child_runs_the_hooks(shop, options)
     assert shop.observe(3) == [[worker.pid, template_of(worker), True]] * 3
 
 
+@pytest.mark.exhaustive
 def test_the_frames_that_forked_a_child_do_not_delay_its_timeouts(shop):
     """A timeout waits for a second while any frame is entering a ``with``."""
     shop.start("""
@@ -176,6 +177,7 @@ def test_a_child_does_not_return_to_the_caller_of_the_command(shop, conninfo, co
     assert FALLBACK not in output
 
 
+@pytest.mark.exhaustive
 def test_an_interpreter_that_a_forked_worker_starts_runs_manage_py(shop, conninfo, connection):
     project = Project(shop.folder, conninfo)
 
@@ -200,6 +202,7 @@ def test_other_systems_get_a_warning_and_interpreters(monkeypatch, caplog):
     assert "Linux" in caplog.text
 
 
+@pytest.mark.exhaustive
 def test_monkey_patches_get_a_warning_and_interpreters(shop, conninfo, connection):
     pytest.importorskip("gevent")
     project = Project(shop.folder, conninfo)
