@@ -24,6 +24,7 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 
 from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
+from ...definitions.schedules.declaration import Schedule
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...exceptions import InvalidSchedule
 from ...policies import Overlap
@@ -136,11 +137,13 @@ class Scheduler:
         self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
     ) -> list[FiredSlot]:
         """Insert the jobs, record the skipped times and advance the schedules. Return the jobs."""
+        # Once for the batch, because listing them resolves the path of each job module.
+        declared = self.registry.schedules
         firings = [
             firing
             for schedule, decision in decisions
             if isinstance(decision, Decision)
-            for firing in self._build_firings(connection, schedule, decision)
+            for firing in self._build_firings(connection, schedule, decision, declared)
         ]
         # Separate the firings that would duplicate a unique job.
         holders, predecessors = _find_holders(connection, firings, self.registry)
@@ -178,11 +181,14 @@ class Scheduler:
                 wake_workers(connection, queue=queue, count=count)
 
     def _build_firings(
-        self, connection: psycopg.Connection[Any], schedule: DueSchedule, decision: Decision
+        self,
+        connection: psycopg.Connection[Any],
+        schedule: DueSchedule,
+        decision: Decision,
+        declared: Sequence[Schedule],
     ) -> list[Firing]:
         """Return the jobs to insert for one schedule's decision."""
         definition = self.registry.find(schedule.job_name)
-        declared = self.registry.schedules
         firings = []
         for slot in decision.fire:
             # A run that has already waited for the previous job gets no further delay.
