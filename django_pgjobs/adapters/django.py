@@ -91,26 +91,35 @@ def _probe_redis_pools() -> bool:
 REDIS_POOLS: Final = Assumption("Django", "each job reconnects to Redis", _probe_redis_pools)
 
 
-def may_have_locale() -> bool:
-    """Return False if this context never activated a language or time zone. Needs ``LOCALES``."""
-    languages: Any = trans_real
-    zones: Any = timezone
-    # Read the context variables behind asgiref's Local, which is slow to report a missing value.
-    return (
-        languages._active._storage._data.get(None) is not None
-        or zones._active._storage._data.get(None) is not None
-    )
+def may_have_language() -> bool:
+    """Return False only if this context has no active language."""
+    return not LOCALES.holds or _has_value(trans_real)
 
 
-def _notices(activate: Callable[[], None]) -> bool:
-    had_locale = may_have_locale()
+def may_have_zone() -> bool:
+    """Return False only if this context has no active time zone."""
+    return not LOCALES.holds or _has_value(timezone)
+
+
+def _has_value(module: Any) -> bool:
+    # Read the context variable behind asgiref's Local, which is slow to report a missing value.
+    stored = module._active._storage._data.get(())
+    # Older versions store the dict itself.
+    return "value" in getattr(stored, "data", stored)
+
+
+def _notices(module: Any, activate: Callable[[], None]) -> bool:
+    had_value = _has_value(module)
     activate()
-    return may_have_locale() and not had_locale
+    return _has_value(module) and not had_value
 
 
 def _probe_locales() -> bool:
-    activations = trans_real.deactivate_all, partial(timezone.activate, UTC)
-    return all(Context().run(_notices, activate) for activate in activations)
+    activations = {
+        trans_real: trans_real.deactivate_all,
+        timezone: partial(timezone.activate, UTC),
+    }
+    return all(Context().run(_notices, *pair) for pair in activations.items())
 
 
 LOCALES: Final = Assumption("asgiref", "enqueues are slower", _probe_locales)

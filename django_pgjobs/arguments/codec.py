@@ -30,6 +30,9 @@ from ..utils.parsing import from_numpy, short_repr
 #: Maximum nesting depth.
 MAX_DEPTH: Final = 64
 
+#: The types of most arguments. A value of exactly such a type needs no closer look.
+SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+
 #: json cannot write longer integers; see sys.set_int_max_str_digits.
 _MAX_INT_BITS: Final = 14_000
 

@@ -21,7 +21,7 @@ from typing import Any
 from ..exceptions import InvalidPayload, PayloadTooLarge
 from .attributes import enum_members_in, is_model, is_plain, to_data
 from .catalogs import classes_in, get_catalog, is_data_in_place_of_object
-from .codec import Typed, untagged
+from .codec import SCALARS, Typed, untagged
 from .objects import (
     has_hidden_state,
     prepare_for_schedule,
@@ -43,7 +43,8 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
     # Most calls have only plain values, so try that first. Enum members need a closer look.
     try:
         payload = encode_payload(arguments, max_bytes=max_bytes, setting=setting)
-        if next(enum_members_in(arguments), None) is None:
+        has_only_scalars = SCALARS.issuperset(map(type, arguments.values()))
+        if has_only_scalars or next(enum_members_in(arguments), None) is None:
             return payload
     except PayloadTooLarge:
         raise

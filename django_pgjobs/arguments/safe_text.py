@@ -21,9 +21,8 @@ from django.utils.functional import LazyObject, Promise
 from django.utils.safestring import SafeData, SafeString
 
 from ..schema.job_meta import SAFE_TEXT
-from .codec import TYPED, Typed, from_json, split_tag, to_json
+from .codec import SCALARS, TYPED, Typed, from_json, split_tag, to_json
 
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 #: The tags that stand in for an argument's content.
 _OPAQUE_TAGS: Final = ("$encrypted", "$file")
 
@@ -37,10 +36,10 @@ Marks = dict[str, list[Any]]
 
 def may_have_safe_text(values: Collection[Any]) -> bool:
     """Return whether storable values may contain safe text. This is cheaper than finding it."""
-    if _SCALARS.issuperset(map(type, values)):
+    if SCALARS.issuperset(map(type, values)):
         return False
     for value in values:
-        if type(value) in _SCALARS:
+        if type(value) in SCALARS:
             continue
         if isinstance(value, (SafeData, Promise, LazyObject)):
             return True

@@ -11,19 +11,20 @@ from typing import Any
 from django.conf import settings
 from django.utils import timezone, translation
 
-from ..adapters.django import LOCALES, may_have_locale
+from ..adapters.django import may_have_language, may_have_zone
 from ..schema.job_meta import ACTIVE_ZONE, LANGUAGE, read_meta_entry
 
 
 def describe_locale() -> dict[str, Any]:
     """Return the entries for a new job's meta. A default needs no activation, so it has none."""
-    # Asking Django for the defaults would take a third of the time of prepare().
-    if LOCALES.holds and not may_have_locale():
-        return {}
     entries: dict[str, Any] = {}
-    language = translation.get_language() if settings.USE_I18N else None
-    if language is not None and language != settings.LANGUAGE_CODE:
-        entries[LANGUAGE] = language
+    # Asking Django for the defaults would take a third of the time of prepare().
+    if may_have_language():
+        language = translation.get_language()
+        if language not in {None, settings.LANGUAGE_CODE} and settings.USE_I18N:
+            entries[LANGUAGE] = language
+    if not may_have_zone():
+        return entries
     zone: tzinfo = timezone.get_current_timezone()
     name = "UTC" if zone is UTC else getattr(zone, "key", None)
     if name is not None and name != settings.TIME_ZONE:

@@ -129,3 +129,14 @@ def test_a_locale_is_found_wherever_django_keeps_it(probe_again, monkeypatch, ca
 
     assert (before, after) == ({}, {LANGUAGE: "fr", ACTIVE_ZONE: "Asia/Tokyo"})
     assert len(caplog.messages) == has_changed
+
+
+def test_a_language_and_a_zone_are_found_without_each_other():
+    def describe_each():
+        with translation.override("fr"):
+            language = describe_locale()
+        with timezone.override("Asia/Tokyo"):
+            zone = describe_locale()
+        return language, zone, describe_locale()
+
+    assert Context().run(describe_each) == ({LANGUAGE: "fr"}, {ACTIVE_ZONE: "Asia/Tokyo"}, {})
