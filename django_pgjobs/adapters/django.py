@@ -91,35 +91,27 @@ def _probe_redis_pools() -> bool:
 REDIS_POOLS: Final = Assumption("Django", "each job reconnects to Redis", _probe_redis_pools)
 
 
-def may_have_language() -> bool:
-    """Return False only if this context has no active language."""
-    return not LOCALES.holds or _has_value(trans_real)
+def peek_locale() -> list[bool]:
+    """Return whether a language may be active, and whether a time zone may. Needs ``LOCALES``."""
+    modules: Any = trans_real, timezone
+    found = []
+    for module in modules:
+        # Read the variable behind asgiref's Local, which is slow to report a missing value.
+        stored = module._active._storage._data.get(())
+        # Older versions store the dict itself.
+        found.append("value" in getattr(stored, "data", stored))
+    return found
 
 
-def may_have_zone() -> bool:
-    """Return False only if this context has no active time zone."""
-    return not LOCALES.holds or _has_value(timezone)
-
-
-def _has_value(module: Any) -> bool:
-    # Read the context variable behind asgiref's Local, which is slow to report a missing value.
-    stored = module._active._storage._data.get(())
-    # Older versions store the dict itself.
-    return "value" in getattr(stored, "data", stored)
-
-
-def _notices(module: Any, activate: Callable[[], None]) -> bool:
-    had_value = _has_value(module)
+def _peek_after(activate: Callable[[], None]) -> list[bool]:
     activate()
-    return _has_value(module) and not had_value
+    return peek_locale()
 
 
 def _probe_locales() -> bool:
-    activations = {
-        trans_real: trans_real.deactivate_all,
-        timezone: partial(timezone.activate, UTC),
-    }
-    return all(Context().run(_notices, *pair) for pair in activations.items())
+    with_language = Context().run(_peek_after, trans_real.deactivate_all)
+    with_zone = Context().run(_peek_after, partial(timezone.activate, UTC))
+    return with_language == [True, False] and with_zone == [False, True]
 
 
 LOCALES: Final = Assumption("asgiref", "enqueues are slower", _probe_locales)

@@ -11,7 +11,7 @@ from typing import Any
 from django.conf import settings
 from django.utils import timezone, translation
 
-from ..adapters.django import may_have_language, may_have_zone
+from ..adapters.django import LOCALES, peek_locale
 from ..schema.job_meta import ACTIVE_ZONE, LANGUAGE, read_meta_entry
 
 
@@ -19,11 +19,12 @@ def describe_locale() -> dict[str, Any]:
     """Return the entries for a new job's meta. A default needs no activation, so it has none."""
     entries: dict[str, Any] = {}
     # Asking Django for the defaults would take a third of the time of prepare().
-    if may_have_language():
+    may_have_language, may_have_zone = peek_locale() if LOCALES.holds else (True, True)
+    if may_have_language:
         language = translation.get_language()
         if language not in {None, settings.LANGUAGE_CODE} and settings.USE_I18N:
             entries[LANGUAGE] = language
-    if not may_have_zone():
+    if not may_have_zone:
         return entries
     zone: tzinfo = timezone.get_current_timezone()
     name = "UTC" if zone is UTC else getattr(zone, "key", None)
