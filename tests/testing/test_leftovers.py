@@ -130,6 +130,7 @@ class Starting:
         return self.get_result(context)
 
 
+@pytest.mark.exhaustive
 def test_the_program_of_a_middleware_keeps_running(time_out, settings):
     settings.PGJOBS = {"MIDDLEWARE": [f"{__name__}.Starting"]}
 
@@ -138,6 +139,7 @@ def test_the_program_of_a_middleware_keeps_running(time_out, settings):
     assert survived()
 
 
+@pytest.mark.exhaustive
 def test_an_executor_that_starts_its_process_in_the_job_keeps_working(time_out):
     with ProcessPoolExecutor(1, FORK) as executor:
         kept.append(executor)
@@ -147,6 +149,7 @@ def test_an_executor_that_starts_its_process_in_the_job_keeps_working(time_out):
         assert executor.submit(pow, 2, 3).result() == 8
 
 
+@pytest.mark.exhaustive
 def test_the_search_evaluates_no_lazy_object(time_out):
     evaluated = []
     kept.append(SimpleLazyObject(lambda: evaluated.append(True)))

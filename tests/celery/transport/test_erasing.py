@@ -31,6 +31,7 @@ from tests.admin.conftest import url
 from tests.celery.transport.personal_data import EMAIL, FORMATS, tables_with, waiting, wire
 from tests.celery.transport.roles import acting_as
 from tests.store import rows
+from tests.tiers import sample
 
 from . import tasks
 
@@ -176,7 +177,10 @@ def erased(**person):
 class TestFinding:
     @pytest.mark.parametrize(
         ("wire", "encrypts"),
-        [*((one, False) for one in FORMATS), ("json", True), ("pickle gzip", True)],
+        [
+            *sample((one, False) for one in FORMATS),
+            *sample([("json", True), ("pickle gzip", True)]),
+        ],
         indirect=["wire"],
     )
     def test_arguments_in_any_format(self, settings, wire, encrypts):

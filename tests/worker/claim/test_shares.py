@@ -11,6 +11,7 @@ import pytest
 from django_pgjobs.store.by_name import NextJob
 from django_pgjobs.worker import capacity
 from django_pgjobs.worker.claim.by_name import find_candidates, share_in_order, share_slots
+from tests.tiers import sample
 
 THREADS = 10
 
@@ -92,7 +93,7 @@ def run_worker(monkeypatch):
     return run_worker
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [0, 1, 2, *sample(range(3, 12))])
 def test_a_random_mix_stays_near_the_ideal_scheduler(run_worker, seed):
     random = Random(seed)
     # From 20 ms to 20 s.
