@@ -91,8 +91,10 @@ class Client:
         rows = ActiveJob.objects.filter(
             tenant_id=self.tenant, payload__label__in=[item.label for item in items]
         )
-        # A replacement can also give its label to older jobs, so the newest row wins.
-        by_label = {row.payload["label"]: row for row in rows.order_by("id")}
+        # A replacement can also give its label to older jobs, so a member wins, and then the
+        # newest row. A member's id may have been reserved before such a job got its own.
+        ordered = sorted(rows, key=lambda row: (row.batch_id == batch.id, row.id))
+        by_label = {row.payload["label"]: row for row in ordered}
         for item in items:
             item.note_in_batch(batch, by_label.get(item.label))
         return [batch]
