@@ -126,7 +126,7 @@ def test_a_blank_value_selects_nothing(name):
         for blank in BLANKS:
             with suppress(CommandError, OperationError):
                 call(blank)
-        assert rows() == before, number
+            assert rows() == before, (number, blank)
 
 
 def test_the_table_has_every_destructive_operation_and_command():
