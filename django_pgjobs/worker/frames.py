@@ -69,6 +69,9 @@ class Frame(NamedTuple):
 
 _get_attributes: Final = attrgetter(*Frame._fields[1:])
 
+#: What a traceback shows of a frame: its file, line number and function.
+Location = tuple[str, int, str]
+
 
 @cache
 def warn_of_unsafe_reads() -> None:
@@ -128,14 +131,24 @@ def read_local(frame: Frame, name: str) -> Any:
 
 def stack_of_thread(ident: int | None) -> str:
     """Return a thread's current stack as text, or "" if the thread is not running."""
-    return _format(reversed(frames_of_thread(ident)))
+    return format_stack(locate_thread(ident))
 
 
-def stack_of_coroutine(coroutine: object) -> str:
-    """Return the stack of a suspended coroutine as text."""
+def locate_thread(ident: int | None) -> list[Location]:
+    """Return where a thread is, outermost call first, or nothing if it is not running."""
+    return _locate(reversed(frames_of_thread(ident)))
+
+
+def locate_coroutine(coroutine: object) -> list[Location]:
+    """Return where a suspended coroutine is, outermost call first."""
     with _reading:
         frames = _copy(_follow_awaits(coroutine))
-    return _format(frames)
+    return _locate(frames)
+
+
+def format_stack(locations: Iterable[Location]) -> str:
+    """Return locations in the format of a traceback. This reads their source files."""
+    return "".join(traceback.format_list([traceback.FrameSummary(*place) for place in locations]))
 
 
 def _follow_awaits(awaited: object) -> list[FrameType]:
@@ -152,10 +165,8 @@ def _follow_awaits(awaited: object) -> list[FrameType]:
     return frames
 
 
-def _format(frames: Iterable[Frame]) -> str:
-    """Return frames, given outermost first, in the format of a traceback."""
-    lines: list[Any] = [(frame, frame.f_lineno) for frame in frames]
-    return "".join(traceback.StackSummary.extract(lines).format())
+def _locate(frames: Iterable[Frame]) -> list[Location]:
+    return [(frame.f_code.co_filename, frame.f_lineno, frame.f_code.co_name) for frame in frames]
 
 
 def _outward(frame: FrameType) -> Iterator[FrameType]:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
+import itertools
 import logging
+import operator
 import os
 import signal
 import subprocess
@@ -11,6 +14,7 @@ import sys
 import threading
 from concurrent.futures import Future
 from contextvars import ContextVar, copy_context
+from functools import partial
 
 from django.apps import AppConfig
 
@@ -62,6 +66,28 @@ def save_and_hang(context):
     # In place of save_cursor(), because the process has no database.
     context._has_saved_progress = True
     hang(context)
+
+
+def compute(context):
+    """Run Python code. Crash at a dump, as one now and then does, or when a file is read."""
+    signal.signal(child.DUMP_SIGNAL, lambda *_: os.abort())
+    sys.addaudithook(lambda event, _: event == "open" and os.abort())
+    context.progress(0, 5, "Waiting")
+    while True:
+        sum(range(100))
+
+
+async def compute_in_task(context):
+    context.progress(0, 5, "Waiting")
+    while True:
+        sum(range(100))
+
+
+def hold_the_gil(context, started):
+    libc = ctypes.PyDLL(None)
+    calls = partial(libc.mkdir, started.encode(), 0o700), partial(libc.sleep, 600)
+    # map() makes the calls from C, so no other thread runs between them. A signal ends a sleep.
+    list(map(operator.call, itertools.cycle(calls)))
 
 
 def write(context):
@@ -155,6 +181,12 @@ def register(jobs):
     for function in (*plain, leave_programs, leave_tasks, leave_thread, list_shared):
         jobs.add(JobDefinition(name=function.__name__, function=function))
     jobs.add(JobDefinition(name="hang", function=hang, timeout="2 h", progress_timeout="1 h"))
+    for function in (compute, compute_in_task, hold_the_gil):
+        jobs.add(
+            JobDefinition(
+                name=function.__name__, function=function, timeout="2 h", progress_timeout="1 h"
+            )
+        )
     jobs.add(JobDefinition(name="extended", function=hang))
     jobs.add(JobDefinition(name="saved", function=save_and_hang))
     jobs.add(ShieldedJob(name="shielded", function=hang, timeout=False, progress_timeout="1 h"))

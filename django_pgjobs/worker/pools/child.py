@@ -18,6 +18,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import count
 from multiprocessing.connection import Connection
 from time import sleep
@@ -43,7 +44,7 @@ from ...utils.terminal import log_to_stderr
 from ..attempts import Attempt, build_context
 from ..extensions import find_extension
 from ..forks import close_in_forks, isolate_forks
-from ..frames import stack_of_thread
+from ..frames import locate_thread
 from ..memory import MemoryTrimmer
 from ..process_hooks import prepare_process
 from ..run.connections.cleanup import QueryMonitor, clean_connections
@@ -53,7 +54,7 @@ from ..run.handler_call import sync_chain
 from ..run.log_capture import LogCapture
 from ..run.outcomes.failures import requeued
 from ..run.slots import repair_slot, return_pooled_connections
-from ..run.stacks import take_snapshot
+from ..run.stacks import Snapshot, take_snapshot
 from ..run.stopping.deadlines import DeadlineWatch
 from ..run.stopping.leftovers import end_leftovers, needs_new_process
 from ..run.stopping.sharing import skip_shared_search
@@ -105,7 +106,7 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
     Args:
         jobs: The file descriptor of the socket for jobs and their outcomes.
         commands: The file descriptor of the command pipe.
-        crash_stack: The file descriptor of the pipe for the stack of a crashed or hung handler.
+        crash_stack: The file descriptor of the pipe for the stack of a crashed handler.
         dump: The file descriptor of the pipe for the stack that DUMP_SIGNAL asks for.
         parent: The worker's process id.
     """
@@ -120,9 +121,7 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
     os.register_at_fork(after_in_child=faulthandler.disable)
     faulthandler.register(DUMP_SIGNAL, file=dump, all_threads=False)
     os.set_inheritable(dump, False)
-    child = Child(
-        _wrap_descriptor(jobs), _wrap_descriptor(commands), WorkerId(worker_id), crash_stack
-    )
+    child = Child(_wrap_descriptor(jobs), _wrap_descriptor(commands), WorkerId(worker_id))
     child.start_commands()
 
     def serve() -> None:
@@ -138,13 +137,10 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
 class Child:
     """One process of the pool, seen from the inside. ``main`` describes the arguments."""
 
-    def __init__(
-        self, jobs: Connection, commands: Connection, worker_id: WorkerId, crash_stack: int
-    ) -> None:
+    def __init__(self, jobs: Connection, commands: Connection, worker_id: WorkerId) -> None:
         self._jobs = jobs
         self._commands = commands
         self._worker_id = worker_id
-        self._crash_stack = crash_stack
         self._stopping = threading.Event()
         self._attempt: Attempt | None = None
         self._relay = OutputRelay(self._send)
@@ -175,11 +171,6 @@ class Child:
         job = self._receive()
         while job is not None:
             definition = definitions.load(job.job_name)
-            if definition is not None and (timeout := definition.effective_timeout):
-                # faulthandler's thread doesn't need the GIL. It writes the stack just before the
-                # worker kills this process.
-                seconds = (timeout + settings.timeout_grace).total_seconds()
-                faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._create_attempt(job, is_chunked=is_chunked)
             attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
@@ -193,7 +184,6 @@ class Child:
             with self._send_lock:
                 self._attempt = None
                 self._sent_extra_seconds = 0.0
-            faulthandler.cancel_dump_traceback_later()
 
             # Send the last output, clean up, and then send the outcome.
             self._relay.send_queued(is_last=True)
@@ -263,13 +253,12 @@ class Child:
                 self._report_longer_timeout(running.context)
 
     def _report_longer_timeout(self, job: JobContext) -> None:
-        """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
+        """Put off the kill if progress has extended the timeout."""
         extra_seconds = job._timeout_extension.seconds
         time_left = job.time_left
         if extra_seconds > self._sent_extra_seconds and time_left is not None:
             self._sent_extra_seconds = extra_seconds
             if (seconds := (time_left + get_settings().timeout_grace).total_seconds()) > 0:
-                faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
                 extended = Extended(seconds, job._has_saved_progress)  # noqa: SLF001
                 self._jobs.send_bytes(encode(extended))
 
@@ -341,11 +330,15 @@ class Child:
             tell_to_stop(attempt.context, reason)
 
     def _send_snapshot(self) -> None:
-        if (attempt := self._attempt) is not None:
-            snapshot = take_snapshot(attempt, stack_of_thread(threading.main_thread().ident))
-            with self._send_lock:
-                if self._attempt is attempt:
-                    self._jobs.send_bytes(encode(snapshot))
+        """Answer even without a job, because silence means that a handler holds the GIL."""
+        # The lock keeps the attempt from ending, so that the next job can't get its snapshot.
+        with self._send_lock:
+            attempt = self._attempt
+            locations = locate_thread(threading.main_thread().ident)
+            snapshot = take_snapshot(attempt, locations) if attempt else Snapshot(locations)
+            # The worker closes the socket of an idle process that it no longer needs.
+            with suppress(OSError):
+                self._jobs.send_bytes(encode(snapshot))
 
     def _force_stop(self) -> None:
         """Kill this process and its children, but don't leave a query running on the server."""

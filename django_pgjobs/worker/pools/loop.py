@@ -19,11 +19,11 @@ from time import monotonic
 from typing import Any, Final
 
 from ..attempts import Attempt, add_waiting, take_all
-from ..frames import stack_of_thread
+from ..frames import format_stack, stack_of_thread
 from ..run.event_loops import prepare_loop
 from ..run.outcomes.end_attempt import end_from_outside
 from ..run.outcomes.reporting import log_in_thread
-from ..run.stacks import Snapshot, stack_of_task, take_snapshot
+from ..run.stacks import Snapshot, locate_task, take_snapshot
 from ..watchdog import VitalThread, run_in_thread
 from .orm_threads import MAX_ABANDONED, ClosingExecutor, OrmThread
 
@@ -156,12 +156,12 @@ class LoopPool:
         self._abandoned[attempt] = orm_thread
         self.call(orm_thread.clean_if_needed)
         self.call(self._fill_free_slots)
-        return stack_of_task(task, self._thread.ident)
+        return format_stack(locate_task(task, self._thread.ident))
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return the stack and log of an attempt's handler."""
         task, _ = self._running.get(attempt, (None, None))
-        return take_snapshot(attempt, stack_of_task(task, self._thread.ident) if task else "")
+        return take_snapshot(attempt, locate_task(task, self._thread.ident) if task else [])
 
     def force_stop(self, attempt: Attempt) -> None:
         """Cancel the attempt's task, and abandon it in case it ignores that."""

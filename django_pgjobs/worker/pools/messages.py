@@ -4,7 +4,8 @@
 
     worker   -> process   a ClaimedJob, and after a failure the EndedJob to report
     process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, OutputMessage,
-                          Extended, Shielded or Snapshot, and Done; Ready again after a report
+                          Extended or Shielded, and Done; Ready again after a report; at any
+                          time, a Snapshot for each INSPECT
 
 A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
 job". End of file on that pipe means that the worker has died.
@@ -34,7 +35,7 @@ CANCEL: Final = b"cancel "
 END_LEFTOVERS: Final = b"end leftovers "
 #: The output of a flush is stored. Followed by the number of the flush.
 STORED: Final = b"stored "
-#: Send a ``Snapshot`` of the running handler.
+#: Send a ``Snapshot`` of the running handler, or else of the main thread.
 INSPECT: Final = b"inspect"
 #: Cancel the handler's queries, and then kill the process.
 FORCE_STOP: Final = b"force stop"

@@ -2,6 +2,10 @@
 
 A *snapshot* is the running handler's stack and log, for an operator who inspects the job. The
 *dump* is the stack alone, which faulthandler writes to a pipe when the child gets a signal.
+
+A dump needs no GIL, so it can crash a process that is running Python code, whose frames may be
+half built. Only a process that has left a request for a snapshot unanswered is asked for one: its
+handler is in C code that holds the GIL.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ from ..forks import close_in_forks
 from ..launch import start_process
 from ..monkey_patches import has_green_threads
 from ..preload.messages import Descriptor
-from ..run.stacks import Snapshot, stack_of_dump
+from ..run.stacks import Snapshot, parse_dump
 from .child import DUMP_SIGNAL
 from .messages import (
     CANCEL,
@@ -49,8 +53,11 @@ _MAX_STACK_BYTES: Final = 65_536
 #: Seconds to wait for a process to exit after it has closed its socket.
 _DEAD_WITHIN: Final = 1.0
 
-#: Seconds to wait for a snapshot, and then for a stack dump. Short, because the heartbeat waits.
-_SNAPSHOT_WITHIN: Final = 0.05
+#: Seconds after which a process that hasn't sent a snapshot is taken to hold the GIL.
+SNAPSHOT_WITHIN: Final = 0.75
+
+#: Seconds to wait for a dump. Short, because the heartbeat waits.
+_DUMP_WITHIN: Final = 0.05
 
 
 class KillReason(Enum):
@@ -70,7 +77,7 @@ class ProcessEnded(Exception):
     Attributes:
         exit_code: Its exit code, or the negated number of the signal that killed it.
         killed: Why the worker killed it, or None if the worker didn't.
-        crash_stack: Its stack, if it wrote one.
+        stack: Where its handler was when it crashed or was killed. May be empty.
         has_begun: Whether it may have started the job.
     """
 
@@ -78,14 +85,14 @@ class ProcessEnded(Exception):
         self,
         exit_code: int,
         killed: KillReason | None,
-        crash_stack: str,
+        stack: str,
         *,
         has_begun: bool = True,
     ) -> None:
         super().__init__(_describe_exit(exit_code) + (f" {killed.value}" if killed else ""))
         self.exit_code = exit_code
         self.killed = killed
-        self.crash_stack = crash_stack
+        self.stack = stack
         self.has_begun = has_begun
 
 
@@ -133,7 +140,10 @@ class PoolProcess:
             os.close(child_dump)
         close_in_forks(self._jobs, self._commands)
         self._snapshot = Snapshot()
+        # Clear while a request for a snapshot is open, which it has been since _asked_at.
         self._has_answered = threading.Event()
+        self._has_answered.set()
+        self._asked_at = 0.0
         self.is_ready = False
         #: When the process last said that a cancellation must wait for work to be recorded.
         self.shielded_at = 0.0
@@ -173,10 +183,7 @@ class PoolProcess:
         except OSError:
             raise self._reap(has_begun=False) from None
         while not isinstance(message := self._receive(), Done):
-            if isinstance(message, Snapshot):
-                self._snapshot = message
-                self._has_answered.set()
-            elif isinstance(message, Shielded):
+            if isinstance(message, Shielded):
                 self.shielded_at = monotonic()
             else:
                 on_message(message)
@@ -207,21 +214,33 @@ class PoolProcess:
     def inspect(self) -> Snapshot:
         """Return the stack and log of the running handler.
 
-        A handler that holds the GIL keeps the process from answering. faulthandler doesn't need
-        the GIL, but it only has the stack, so the log is then that of the last answer.
+        If the handler holds the GIL, only the first call waits ``SNAPSHOT_WITHIN`` for it.
         """
-        self._has_answered.clear()
-        self._send_command(INSPECT)
-        if self._has_answered.wait(_SNAPSHOT_WITHIN):
-            return self._snapshot
-        # Discard any older dump.
-        self._read_dump()
-        self._popen.send_signal(DUMP_SIGNAL)
-        sleep(_SNAPSHOT_WITHIN)
-        stack = stack_of_dump(self._read_dump())
-        if self._has_answered.is_set() or not stack:
-            return self._snapshot
-        return Snapshot(stack, self._snapshot.log)
+        self._request_snapshot()
+        if not self._has_answered.wait(self._asked_at + SNAPSHOT_WITHIN - monotonic()):
+            self.request_dump_if_silent()
+            sleep(_DUMP_WITHIN)
+        return self._latest_snapshot()
+
+    def _request_snapshot(self) -> None:
+        if self._has_answered.is_set():
+            self._asked_at = monotonic()
+            self._has_answered.clear()
+            # Discard any older dump.
+            self._read_dump()
+            self._send_command(INSPECT)
+
+    def request_dump_if_silent(self) -> None:
+        """Ask for a dump, unless the process has answered. Give it ``SNAPSHOT_WITHIN`` first."""
+        if not self._has_answered.is_set():
+            self._popen.send_signal(DUMP_SIGNAL)
+
+    def _latest_snapshot(self) -> Snapshot:
+        """Return the last answer. If the process is silent, take the stack from its dump."""
+        locations = parse_dump(self._read_dump())
+        if locations and not self._has_answered.is_set():
+            self._snapshot = Snapshot(locations, self._snapshot.log)
+        return self._snapshot
 
     def _read_dump(self) -> str:
         """Return and remove what faulthandler has written to the dump pipe."""
@@ -231,8 +250,9 @@ class PoolProcess:
         return ""
 
     def force_stop(self, reason: KillReason) -> None:
-        """Tell the process to cancel its queries and kill itself. It can't be used again."""
+        """Tell the process to send its stack, cancel its queries and kill itself."""
         self.killed = self.killed or reason
+        self._request_snapshot()
         self._send_command(FORCE_STOP)
 
     def signal_soft_limit(self) -> None:
@@ -268,6 +288,13 @@ class PoolProcess:
             os.killpg(self._popen.pid, signal.SIGKILL)
 
     def _receive(self) -> Any:
+        """Return the next message. A snapshot can arrive at any time, so it is set aside."""
+        while isinstance(message := self._read_message(), Snapshot):
+            self._snapshot = message
+            self._has_answered.set()
+        return message
+
+    def _read_message(self) -> Any:
         try:
             if has_green_threads():
                 # Unlike a read, this lets the other greenlets run.
@@ -290,13 +317,14 @@ class PoolProcess:
             self._kill_if_alive()
             exit_code = self._popen.wait()
         self.kill_group()
-        crash_stack = b""
-        with suppress(OSError):
-            crash_stack = os.read(self._crash_stack, _MAX_STACK_BYTES)
+        stack = self._latest_snapshot().stack if self.killed else self._read_crash_stack()
         self._close()
-        return ProcessEnded(
-            exit_code, self.killed, crash_stack.decode(errors="replace"), has_begun=has_begun
-        )
+        return ProcessEnded(exit_code, self.killed, stack, has_begun=has_begun)
+
+    def _read_crash_stack(self) -> str:
+        with suppress(OSError):
+            return os.read(self._crash_stack, _MAX_STACK_BYTES).decode(errors="replace")
+        return ""
 
     def _close(self) -> None:
         self._jobs.close()

@@ -44,7 +44,7 @@ from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
 from ..watchdog import run_in_thread
 from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
-from .process import KillReason, PoolProcess, ProcessEnded
+from .process import SNAPSHOT_WITHIN, KillReason, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
@@ -59,11 +59,12 @@ _END_WITHIN: Final = 5.0
 #: short, but the process may still have errors to report.
 _END_WITH_LEFTOVERS_WITHIN: Final = 1.0
 
-#: Seconds after the grace period that a hung process gets to write its stack.
-_STACK_DUMP_SECONDS: Final = 0.5
+#: Seconds between the end of the grace period and the kill. The process starts its clock after the
+#: worker, and takes a moment to report that progress has extended the timeout.
+_KILL_MARGIN: Final = 0.5
 
-#: Seconds that a process gets to cancel its queries and kill itself.
-_CANCEL_QUERIES_WITHIN: Final = 1.0
+#: Seconds that a process gets to cancel its queries and kill itself, or else to dump its stack.
+_CANCEL_QUERIES_WITHIN: Final = SNAPSHOT_WITHIN + 0.25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,9 +112,8 @@ class ProcessRunner:
         self._is_stopped = False
         # The last job was a suspected poison pill but succeeded, so its process can be reused.
         self._last_suspect_succeeded = False
-        # The deadlines of the running attempt, and where it was at its hard time limit.
+        # The deadlines of the running attempt.
         self._alarms: list[Alarm] = []
-        self._stack_at_hard_limit = ""
         # After a failure, let_child_report() waits on this future until the outcome is recorded.
         self._recorded_failure: Future[_RecordedFailure] | None = None
 
@@ -281,7 +281,7 @@ class ProcessRunner:
         attempt.started_at = perf_counter()
         if definition is not None and (timeout := definition.effective_timeout):
             seconds = (timeout + self._options.grace).total_seconds()
-            alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, KillReason.TIMEOUT)
+            alarm = self._kill_after(seconds + _KILL_MARGIN, attempt, KillReason.TIMEOUT)
             self._alarms.append(alarm)
         if definition is not None:
             # Start only the progress timeout. The worker tracks it, because it renews the lease.
@@ -339,7 +339,7 @@ class ProcessRunner:
             attempt.context._has_saved_progress = message.has_saved_progress  # noqa: SLF001
             # Progress has extended the timeout, so postpone the kill.
             for alarm in self._alarms:
-                self._watch.add(monotonic() + message.seconds + _STACK_DUMP_SECONDS, alarm)
+                self._watch.add(monotonic() + message.seconds + _KILL_MARGIN, alarm)
             return
         # The remaining kind of message is TimeLimits.
         if message.soft:
@@ -347,9 +347,7 @@ class ProcessRunner:
                 self._schedule(message.soft, lambda: self._signal_soft_limit(attempt))
             )
         if message.hard:
-            self._alarms.append(
-                self._schedule(message.hard, lambda: self._kill_at_hard_limit(attempt))
-            )
+            self._alarms.append(self._kill_after(message.hard, attempt, KillReason.TIME_LIMIT))
 
     def _store_output(self, attempt: Attempt, message: OutputMessage) -> None:
         if (output := open_output(attempt.context)) and (process := self._process):
@@ -362,10 +360,6 @@ class ProcessRunner:
         with self._lock:
             if self._attempt is attempt and self._process is not None:
                 self._process.signal_soft_limit()
-
-    def _kill_at_hard_limit(self, attempt: Attempt) -> None:
-        self._stack_at_hard_limit = (self.inspect(attempt) or Snapshot()).stack
-        self._kill_if_running(attempt, KillReason.TIME_LIMIT)
 
     def _explain_exit(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
@@ -383,16 +377,16 @@ class ProcessRunner:
         if end.killed is KillReason.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")
             explain_timeout(timeout, attempt.definition)
-            return ending_with_stack(attempt, timeout, end.crash_stack), timeout
+            return ending_with_stack(attempt, timeout, end.stack), timeout
         if end.killed is KillReason.TIME_LIMIT:
             timeout = JobTimeout(f"The hard time limit was exceeded. {end}")
-            return ending_with_stack(attempt, timeout, self._stack_at_hard_limit), timeout
+            return ending_with_stack(attempt, timeout, end.stack), timeout
         death = ProcessDied(str(end), exit_code=end.exit_code)
         if end.killed is None:
             extension = None if attempt.is_lost else installed.get(self._registry)
             if extension and (outcome := extension.child_died(attempt, death)):
                 return outcome, None
-            return process_died(attempt, death, end.crash_stack, is_first=is_first), death
+            return process_died(attempt, death, end.stack, is_first=is_first), death
         return killed_after_cancel(attempt, death), death
 
     def _needs_recycling(self, attempt: Attempt) -> bool:
@@ -427,6 +421,7 @@ class ProcessRunner:
         with self._lock:
             if self._attempt is attempt and (process := self._process) is not None:
                 process.force_stop(reason)
+                self._schedule(SNAPSHOT_WITHIN, process.request_dump_if_silent)
                 self._schedule(_CANCEL_QUERIES_WITHIN, lambda: process.kill(reason))
 
     def _kill_unless_ready(self, process: PoolProcess) -> None:

@@ -12,7 +12,7 @@ from time import monotonic
 
 from ...exceptions import JobTimeout
 from ..attempts import Attempt, add_waiting, take_all
-from ..frames import stack_of_thread
+from ..frames import locate_thread, stack_of_thread
 from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
 from ..run.slots import repair_slot, return_pooled_connections
@@ -124,7 +124,7 @@ class ThreadPool:
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return the stack and log of an attempt's handler."""
-        return take_snapshot(attempt, stack_of_thread(self._find_thread(attempt)))
+        return take_snapshot(attempt, locate_thread(self._find_thread(attempt)))
 
     def force_stop(self, attempt: Attempt) -> None:
         """Abandon the attempt's thread, and interrupt its handler as a timeout would."""

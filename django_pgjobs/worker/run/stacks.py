@@ -1,4 +1,4 @@
-"""The stacks of running handlers, as text. They never include local variables.
+"""The stacks of running handlers. They never include local variables.
 
 The worker shows a stack when an operator inspects a job, and stores one when it abandons or kills
 a handler. An async handler that is called through an asgiref adapter runs in a task that its pool
@@ -10,8 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
-import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import CodeType
@@ -20,7 +19,7 @@ from typing import Any, Final
 from ...handler.context import JobContext, captured_log
 from ...handler.errors import MAX_TRACEBACK, storable
 from ..attempts import Attempt
-from ..frames import frames_of_thread, stack_of_coroutine, stack_of_thread
+from ..frames import Location, format_stack, frames_of_thread, locate_coroutine, locate_thread
 
 #: A frame as faulthandler writes it.
 _FAULTHANDLER_FRAME: Final = re.compile(r'^  File "(.+)", line (\d+) in (.+)$', re.MULTILINE)
@@ -43,10 +42,10 @@ def noting_task(context: JobContext) -> Iterator[None]:
         _noted_tasks.pop(id(context), None)
 
 
-def stack_of_noted_task(context: JobContext) -> str:
-    """Return the stack of the task that was noted for a job, or "" if there is none."""
+def _locate_noted_task(context: JobContext) -> list[Location]:
+    """Return where the task that was noted for a job is, or nothing if there is none."""
     noted = _noted_tasks.get(id(context))
-    return stack_of_task(*noted) if noted else ""
+    return locate_task(*noted) if noted else []
 
 
 def cancel_noted_task(context: JobContext) -> bool:
@@ -59,19 +58,18 @@ def cancel_noted_task(context: JobContext) -> bool:
     return task is not None
 
 
-def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
-    """Return the stack of a task whose event loop runs in the given thread."""
+def locate_task(task: asyncio.Task[Any], thread_id: int | None) -> list[Location]:
+    """Return where a task is, whose event loop runs in the given thread."""
     coroutine = task.get_coro()
     if getattr(coroutine, "cr_running", False):
-        return stack_of_thread(thread_id)
-    return stack_of_coroutine(coroutine)
+        return locate_thread(thread_id)
+    return locate_coroutine(coroutine)
 
 
-def stack_of_dump(dump: str) -> str:
-    """Convert the last stack that faulthandler wrote to the format of a traceback."""
+def parse_dump(dump: str) -> list[Location]:
+    """Return the last stack that faulthandler wrote, outermost call first."""
     matches = _FAULTHANDLER_FRAME.findall(dump.rpartition("(most recent call first):")[2])
-    frames = [traceback.FrameSummary(path, int(line), name) for path, line, name in matches]
-    return "".join(traceback.StackSummary.from_list(frames[::-1]).format())
+    return [(path, int(line), name) for path, line, name in reversed(matches)]
 
 
 def is_inside(thread_id: int, *codes: CodeType) -> bool:
@@ -84,18 +82,27 @@ def is_inside(thread_id: int, *codes: CodeType) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A handler's stack, which is empty if it isn't running, and its log so far."""
+    """A handler's stack, which is empty if it isn't running, and its log so far.
 
-    stack: str = ""
+    It has no source lines, so that a child process can send it quickly. Beside a busy handler,
+    each read of a file would wait for the GIL.
+    """
+
+    locations: Sequence[Location] = ()
     log: str | None = None
 
+    @property
+    def stack(self) -> str:
+        """The stack in the format of a traceback."""
+        return storable(format_stack(self.locations), MAX_TRACEBACK)
 
-def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
-    """Return the snapshot of a handler in this process, given the stack of its thread or task."""
+
+def take_snapshot(attempt: Attempt, locations: list[Location]) -> Snapshot:
+    """Return the snapshot of a handler in this process, given where its thread or task is."""
     # A chunk's handler runs in the context of the first job whose arguments could be decoded.
     contexts = [member.context for member in attempt.chunk_members]
     # Take the first stack of a noted task, if there is one, and the first log.
-    stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
+    locations = next(filter(None, map(_locate_noted_task, contexts)), locations)
     log = next(filter(None, map(captured_log, contexts)), None)
     # has_failed=True returns the log even if only failed attempts keep theirs.
-    return Snapshot(storable(stack, MAX_TRACEBACK), log.text(has_failed=True) if log else None)
+    return Snapshot(locations, log.text(has_failed=True) if log else None)

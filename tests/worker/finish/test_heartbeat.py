@@ -388,11 +388,11 @@ def test_a_failed_inspection_does_not_prevent_the_next(
     in_flight.add(
         [other := Attempt(job, build_context(job, WORKER, threading.Event()), "threads")]
     )
-    heartbeat._inspect = lambda one: {other: Snapshot("stack", "log")}[one]
+    heartbeat._inspect = lambda one: {other: Snapshot([("jobs.py", 7, "pay")], "log")}[one]
     for one in (attempt, other):
         request_inspection(connection, one.job.id, duration=timedelta(hours=1))
 
     heartbeat.beat()
 
     found = read_inspection(ActiveJob.objects.get(id=job.id))
-    assert (found.stack, found.log) == ("stack", "log")
+    assert (found.stack, found.log) == ('  File "jobs.py", line 7, in pay\n', "log")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import select
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -22,9 +23,11 @@ from django_pgjobs.handler.context import (
 )
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.worker.pools import process as process_module
 from django_pgjobs.worker.pools.messages import TimeLimits
 from django_pgjobs.worker.pools.process_runner import ProcessRunner
-from tests.fixtures.workers import PATIENCE, wait_until
+from django_pgjobs.worker.watchdog import IS_FREE_THREADED
+from tests.fixtures.workers import PATIENCE, state_of, wait_until
 from tests.worker import child_jobs
 from tests.worker.attempts import new_attempt
 from tests.worker.in_process import heard
@@ -59,10 +62,14 @@ class Slot:
     def run(self, attempt):
         return self._thread.submit(self._run, attempt).result(PATIENCE)
 
-    def hang(self, name="hang", **arguments):
-        """Return an attempt whose handler has started, and the future of its outcome."""
+    def start(self, name, **arguments):
+        """Return a new attempt, and the future of its outcome."""
         attempt = attempt_of(name, **arguments)
-        outcome = self._thread.submit(self._run, attempt)
+        return attempt, self._thread.submit(self._run, attempt)
+
+    def hang(self, name="hang", **arguments):
+        """Like ``start``, but wait until the handler has started."""
+        attempt, outcome = self.start(name, **arguments)
         progress = wait_until(lambda: reported_progress(attempt.context), "the job is sent")
         wait_until(lambda: progress.latest == (0, 5, "Waiting"), "its progress arrives")
         return attempt, outcome
@@ -207,6 +214,56 @@ def test_a_running_job_can_be_inspected(slot):
     mark_cancelled(attempt.context)
     slot.runner.interrupt(attempt)
     outcome.result(PATIENCE)
+
+
+@pytest.mark.parametrize("name", ["compute", "compute_in_task"])
+def test_a_busy_handler_gives_its_stack_without_a_dump_that_could_crash_it(
+    slot, monkeypatch, name
+):
+    monkeypatch.setattr(process_module, "SNAPSHOT_WITHIN", PATIENCE)
+    attempt, outcome = slot.hang(name)
+
+    assert f"in {name}\n" in slot.runner.inspect(attempt).stack
+    slot.runner._process.request_dump_if_silent()
+    assert "The middleware has run." in slot.runner.inspect(attempt).log
+    slot.watch.ring(within=timedelta(hours=3))
+
+    ending = outcome.result(PATIENCE)
+    assert ending.outcome == "timeout"
+    assert "SIGKILL" in ending.error_message
+    assert f"in {name}\n" in ending.traceback
+
+
+@pytest.mark.skipif(IS_FREE_THREADED, reason="needs the GIL")
+@pytest.mark.parametrize("is_inspected", [False, True])
+def test_a_handler_that_holds_the_gil_gives_its_stack_in_a_dump(slot, tmp_path, is_inspected):
+    process = slot.prepare()
+    attempt, outcome = slot.start("hold_the_gil", started=str(tmp_path / "started"))
+    wait_until((tmp_path / "started").exists, "the handler starts")
+    if is_inspected:
+        wait_until(lambda: "in hold_the_gil" in slot.runner.inspect(attempt).stack, "it dumps")
+
+    slot.watch.ring(within=timedelta(hours=3))
+    # Ring only the first of the two alarms that follow: the dump, and then the kill.
+    dump_alarm, _ = list(slot.watch._pending)[-2:]
+    dump_alarm.expire()
+    assert select.select([process._dump], [], [], PATIENCE)[0]
+    # The dump is written in pieces.
+    wait_until(lambda: state_of(process.pid) == "S", "the dump is complete")
+    slot.watch.ring(within=timedelta(hours=3))
+
+    ending = outcome.result(PATIENCE)
+    assert ending.outcome == "timeout"
+    assert "in hold_the_gil\n" in ending.traceback
+
+
+def test_a_process_answers_for_a_job_that_has_just_ended_and_runs_the_next(slot):
+    process = slot.prepare()
+    process._request_snapshot()
+    assert process._jobs.poll(PATIENCE)
+
+    assert slot.run(attempt_of("get_pid")).result == str(process.pid)
+    assert process._has_answered.is_set()
 
 
 def test_a_shutdown_tells_the_handler_and_then_requeues_its_job(slot, monkeypatch):

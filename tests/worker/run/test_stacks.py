@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from django_pgjobs.worker.run.stacks import stack_of_dump
+from django_pgjobs.worker.run.stacks import Snapshot, parse_dump
 from tests.fixtures.workers import ROOT
 
 # Each allocation starts a collection, which lets the other thread run, as a finalizer can.
@@ -69,6 +69,6 @@ def test_the_latest_dump_of_a_process_reads_like_a_traceback(tmp_path):
         earlier(file)
         latest(file)
 
-    stack = stack_of_dump((tmp_path / "dump").read_text())
+    stack = Snapshot(parse_dump((tmp_path / "dump").read_text())).stack
     assert "in earlier" not in stack
     assert stack.splitlines()[-2].endswith("in latest")
