@@ -34,12 +34,14 @@ _FAULTS: Final = {
     "AccessRefused": Fault.TOPIC,
     "ResourceLocked": Fault.TOPIC,
     "PreconditionFailed": Fault.EVENT,
-    # SQS: the queue is unknown or forbidden, or so is its encryption key.
+    # SQS: the queue is unknown or forbidden, or its encryption key can't be used.
     "UndefinedQueueException": Fault.TOPIC,
     "QueueDoesNotExist": Fault.TOPIC,
     "AccessDenied": Fault.TOPIC,
     "KmsAccessDenied": Fault.TOPIC,
     "KmsDisabled": Fault.TOPIC,
+    "KmsInvalidKeyUsage": Fault.TOPIC,
+    "KmsInvalidState": Fault.TOPIC,
     "KmsNotFound": Fault.TOPIC,
     # SQS: the message is too large, or no queue can have this name.
     "InvalidParameterValue": Fault.EVENT,
