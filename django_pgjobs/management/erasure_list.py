@@ -20,7 +20,7 @@ import re
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 from unicodedata import normalize
 
 from django.core.management.base import CommandError
@@ -53,11 +53,16 @@ _REFORMATTED_ID: Final = re.compile(r"\d+[.,]00?|\d[.,]\d+E\+\d+", re.I)
 _ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
 _DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:[HQ]?\d\d?[./-]){0,2}(?:19|20)\d\d")
 
+#: A delimiter as a spreadsheet writes it. The comma in "Lee, Ann" is followed by a space.
+_DELIMITER: Final = re.compile(r"[;\t]|,\S")
+
 #: A phone number, an IBAN or a UUID has at least this many digits, and a heading has fewer.
 _DIGITS_OF_LONG_ID: Final = 7
 
 #: A shard's alias, and a job, a schedule or a Celery result on it, such as ``("job", 7)``.
 Match = tuple[str, Subject]
+
+_Key = TypeVar("_Key")
 
 
 class ErasureList(NamedTuple):
@@ -161,6 +166,19 @@ def _split_cells(line: str) -> list[str]:
     return [cell.strip() for cell in cells if cell.strip()]
 
 
+def _split_values(text: str) -> Iterator[Person]:
+    """Yield the values that a line may consist of: its address, and the cells of a row."""
+    address = EMAIL_ADDRESS.search(text)
+    values = {address[0]} if address else set()
+    if address or _DELIMITER.search(text):
+        values.update(_split_cells(text))
+    for value in values - {text}:
+        # Skip what can't be a person's data, such as a text that is too short.
+        with suppress(OperationError):
+            if not _PLACEHOLDER.fullmatch(value):
+                yield Person(text=value)
+
+
 class ListReview:
     """What each line of a list matches. Each check raises CommandError if it fails.
 
@@ -175,18 +193,18 @@ class ListReview:
         self._list = erasure_list
         self._other_persons = other_persons
         self._aliases = aliases
-        self.matches = self._find_matches_by_line(erasure_list.entries)
+        self.matches = self._find_matches(erasure_list.entries)
         self.unmatched = [number for number in erasure_list.entries if not self.matches[number]]
 
     def check_columns(self) -> None:
-        """Refuse a line that matches nothing only because it has more than an address."""
-        # Such a line probably has several columns, as in "Ann Lee ann@example.com".
-        addresses = {}
-        for number in self.unmatched:
-            text = self._list.entries[number].text or ""
-            if (address := EMAIL_ADDRESS.search(text)) and address[0] != text:
-                addresses[number] = Person(text=address[0])
-        for number, matches in self._find_matches_by_line(addresses).items():
+        """Refuse a line that matches nothing as a whole, if one of its values does."""
+        # Such a line has several columns, as in "Ann Lee,1042" or "Ann Lee ann@example.com".
+        values = {
+            (number, index): person
+            for number in self.unmatched
+            for index, person in enumerate(_split_values(self._list.entries[number].text or ""))
+        }
+        for (number, _index), matches in self._find_matches(values).items():
             if matches:
                 raise _refuse_columns(number)
 
@@ -244,20 +262,20 @@ class ListReview:
                         return True
         return False
 
-    def _find_matches_by_line(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
-        """Search all shards, and return what each line matches, by line number."""
-        matches: dict[int, set[Match]] = {number: set() for number in persons}
+    def _find_matches(self, persons: dict[_Key, Person]) -> dict[_Key, set[Match]]:
+        """Search all shards, and return what each person matches, under the same keys."""
+        matches: dict[_Key, set[Match]] = {line: set() for line in persons}
         if not persons:
             return matches
         for alias in self._aliases:
             with on_shard(alias):
                 subjects_by_person = find_matches(list(persons.values()))
-            for number, subjects in zip(persons, subjects_by_person, strict=True):
+            for line, subjects in zip(persons, subjects_by_person, strict=True):
                 for kind, key in subjects:
                     # File a Celery result under the first shard, so that it counts once. The
                     # search of every shard finds the same results.
                     shard = first_shard() if kind == CELERY_RESULT else alias
-                    matches[number].add((shard, (kind, key)))
+                    matches[line].add((shard, (kind, key)))
         return matches
 
 

@@ -7,6 +7,7 @@ import io
 import json
 import logging
 import os
+import re
 from contextlib import suppress
 from datetime import timedelta
 from random import Random
@@ -321,7 +322,7 @@ class TestLists:
         collect.enqueue(email="bob@example.com", by="email", subject="Spring Sale", to="Kunden")
 
         def erase_list(text, *options):
-            monkeypatch.setattr("sys.stdin", io.StringIO(text.replace("@", ANN)))
+            monkeypatch.setattr("sys.stdin", io.StringIO(re.sub(r"@(?!\w)", ANN, text)))
             return answer("pgjobs_erase", "--text=-", *options)["jobs"]
 
         return erase_list
@@ -342,6 +343,24 @@ class TestLists:
             erase_list(text)
 
         assert not CompletedJob.objects.exists()
+
+    @pytest.mark.parametrize(
+        "row", ["Ann Lee,1042", "1042;Ann Lee", "x\tAnn Lee", "Ann Lee, eve@example.com"]
+    )
+    def test_a_row_of_which_only_one_cell_matches_stops_the_erasure(self, erase_list, row):
+        with pytest.raises(CommandError, match="Line 2 has several values"):
+            erase_list(f"Spring Sale\n{row}")
+
+        assert not CompletedJob.objects.exists()
+
+    @pytest.mark.parametrize("name", ["Lee, Ann", '"Lee, Ann"', "Eve,Smith"])
+    def test_a_name_with_a_comma_may_match_nothing(self, erase_list, name):
+        assert erase_list(f"Spring Sale\n{name}") == 1
+
+    def test_a_line_that_matches_as_a_whole_is_not_split(self, erase_list):
+        collect.enqueue(name="Lee,Ann")
+
+        assert erase_list("Lee,Ann") == 1
 
     @pytest.mark.parametrize("text", ["Spring Sale\n@", "@\nSpring Sale", "Name\nSpring Sale\n@"])
     def test_a_confirmed_name_is_accepted_on_any_line(self, erase_list, text):
