@@ -26,7 +26,8 @@ class Inspection:
         stack: formatted like a traceback, without local variables. Empty if the job is still
             waiting for a slot in its worker.
         log: the handler's latest log lines. None if it has logged nothing, its ``keep_logs`` is
-            ``"none"``, or this process lacks the key to decrypt them.
+            ``"none"``, or this process lacks the key to decrypt them. A handler that holds the GIL
+            in C code can't send its log.
         taken_at: when the worker reported them.
     """
 

@@ -54,7 +54,7 @@ _MAX_STACK_BYTES: Final = 65_536
 _DEAD_WITHIN: Final = 1.0
 
 #: Seconds after which a process that hasn't sent a snapshot is taken to hold the GIL.
-SNAPSHOT_WITHIN: Final = 0.75
+_SNAPSHOT_WITHIN: Final = 0.75
 
 #: Seconds to wait for a dump. Short, because the heartbeat waits.
 _DUMP_WITHIN: Final = 0.05
@@ -140,10 +140,10 @@ class PoolProcess:
             os.close(child_dump)
         close_in_forks(self._jobs, self._commands)
         self._snapshot = Snapshot()
-        # Clear while a request for a snapshot is open, which it has been since _asked_at.
+        # Clear while a request for a snapshot is open, whose answer is due at _answer_due_at.
         self._has_answered = threading.Event()
         self._has_answered.set()
-        self._asked_at = 0.0
+        self._answer_due_at = 0.0
         self.is_ready = False
         #: When the process last said that a cancellation must wait for work to be recorded.
         self.shielded_at = 0.0
@@ -161,6 +161,11 @@ class PoolProcess:
     def pid(self) -> int:
         """The process id."""
         return self._popen.pid
+
+    @property
+    def seconds_to_answer(self) -> float:
+        """How much longer the process may take to send the snapshot that it was last asked for."""
+        return max(0.0, self._answer_due_at - monotonic())
 
     def wait_until_ready(self) -> None:
         """Wait until the process has loaded the project. Raises ProcessEnded if it exits first."""
@@ -214,24 +219,24 @@ class PoolProcess:
     def inspect(self) -> Snapshot:
         """Return the stack and log of the running handler.
 
-        If the handler holds the GIL, only the first call waits ``SNAPSHOT_WITHIN`` for it.
+        If the handler holds the GIL, only the first call waits for an answer.
         """
         self._request_snapshot()
-        if not self._has_answered.wait(self._asked_at + SNAPSHOT_WITHIN - monotonic()):
+        if not self._has_answered.wait(self.seconds_to_answer):
             self.request_dump_if_silent()
             sleep(_DUMP_WITHIN)
         return self._latest_snapshot()
 
     def _request_snapshot(self) -> None:
         if self._has_answered.is_set():
-            self._asked_at = monotonic()
+            self._answer_due_at = monotonic() + _SNAPSHOT_WITHIN
             self._has_answered.clear()
             # Discard any older dump.
             self._read_dump()
             self._send_command(INSPECT)
 
     def request_dump_if_silent(self) -> None:
-        """Ask for a dump, unless the process has answered. Give it ``SNAPSHOT_WITHIN`` first."""
+        """Ask for a dump, unless the process has answered. Wait ``seconds_to_answer`` first."""
         if not self._has_answered.is_set():
             self._popen.send_signal(DUMP_SIGNAL)
 

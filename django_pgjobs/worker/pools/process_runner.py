@@ -44,7 +44,7 @@ from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
 from ..watchdog import run_in_thread
 from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
-from .process import SNAPSHOT_WITHIN, KillReason, PoolProcess, ProcessEnded
+from .process import KillReason, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
@@ -63,8 +63,9 @@ _END_WITH_LEFTOVERS_WITHIN: Final = 1.0
 #: worker, and takes a moment to report that progress has extended the timeout.
 _KILL_MARGIN: Final = 0.5
 
-#: Seconds that a process gets to cancel its queries and kill itself, or else to dump its stack.
-_CANCEL_QUERIES_WITHIN: Final = SNAPSHOT_WITHIN + 0.25
+#: Seconds that a process gets after its snapshot was due, to finish cancelling its queries and
+#: kill itself, or else to dump its stack.
+_KILL_ITSELF_WITHIN: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -421,8 +422,10 @@ class ProcessRunner:
         with self._lock:
             if self._attempt is attempt and (process := self._process) is not None:
                 process.force_stop(reason)
-                self._schedule(SNAPSHOT_WITHIN, process.request_dump_if_silent)
-                self._schedule(_CANCEL_QUERIES_WITHIN, lambda: process.kill(reason))
+                # This is 0 if an inspection has already found that the handler holds the GIL.
+                seconds = process.seconds_to_answer
+                self._schedule(seconds, process.request_dump_if_silent)
+                self._schedule(seconds + _KILL_ITSELF_WITHIN, lambda: process.kill(reason))
 
     def _kill_unless_ready(self, process: PoolProcess) -> None:
         with self._lock:

@@ -220,7 +220,7 @@ def test_a_running_job_can_be_inspected(slot):
 def test_a_busy_handler_gives_its_stack_without_a_dump_that_could_crash_it(
     slot, monkeypatch, name
 ):
-    monkeypatch.setattr(process_module, "SNAPSHOT_WITHIN", PATIENCE)
+    monkeypatch.setattr(process_module, "_SNAPSHOT_WITHIN", PATIENCE)
     attempt, outcome = slot.hang(name)
 
     assert f"in {name}\n" in slot.runner.inspect(attempt).stack
@@ -246,6 +246,9 @@ def test_a_handler_that_holds_the_gil_gives_its_stack_in_a_dump(slot, tmp_path, 
     slot.watch.ring(within=timedelta(hours=3))
     # Ring only the first of the two alarms that follow: the dump, and then the kill.
     dump_alarm, _ = list(slot.watch._pending)[-2:]
+    if is_inspected:
+        # The process has had its time to answer, so a force stop doesn't wait again.
+        assert slot.watch._pending[dump_alarm] <= monotonic()
     dump_alarm.expire()
     assert select.select([process._dump], [], [], PATIENCE)[0]
     # The dump is written in pieces.
@@ -288,6 +291,7 @@ def test_a_handler_is_killed_after_its_timeout_and_the_grace_period(slot):
     slot.watch.ring(within=timedelta(hours=2) + GRACE * 1.5)
 
     assert outcome.result(PATIENCE).outcome == "timeout"
+    assert "in hang\n" in outcome.result().traceback
 
 
 def test_a_cancelled_handler_is_killed_after_the_grace_period(slot):
