@@ -81,8 +81,13 @@ LIBRARY_CALLS = [render, translate, read_models, log, run_program]
 
 
 def repeat(action):
+    # A timeout lets a sync_to_async call finish, so on a busy machine this must not outlast the
+    # grace period.
+    ends_at = time.monotonic() + 3 * TIMEOUT
     for _ in range(50):
         action()
+        if time.monotonic() > ends_at:
+            break
 
 
 def hold_lock():
