@@ -61,6 +61,7 @@ def check_storm(name, folder, options):
         f"{len(report.runs) - len(set(report.runs))} extra runs.\n"
         f"    {len(set(bodies))} of {sum(run[1] == BODY for run in report.planned)} chord bodies "
         f"ran, with {len(bodies) - len(set(bodies))} extra runs.\n"
+        f"    Workflows that ended at a poison pill: {sorted(report.poisoned)}\n"
         f"    Workflows with a repeat or a loss against Celery's rules: {sorted(report.broken)}"
     )
     return report.is_clean

@@ -31,6 +31,14 @@ _SPARED = 20
 
 _WAS_INTERRUPTED = "id IN (SELECT job_id FROM job_attempts WHERE outcome = 'lost')"
 
+#: A worker is killed just after it has run a task. If that keeps being the same one, as near the
+#: end of a run, the task can't be told from one that kills its workers.
+_IS_POISON_PILL = """
+    error_class = 'django_pgjobs.exceptions.PoisonPill' AND 3 <= (
+        SELECT count(*) FROM job_attempts WHERE job_id = jobs_completed.id AND outcome = 'lost'
+    )
+"""
+
 
 @dataclass(frozen=True)
 class Report:
@@ -39,11 +47,13 @@ class Report:
     Attributes:
         interrupted: The workflows that had a task in a worker when that was lost.
         failed: The workflows that have a dead job.
+        poisoned: Those whose job is dead as a poison pill, after at least three lost attempts.
     """
 
     acks_late: bool
     interrupted: set[int]
     failed: set[int]
+    poisoned: set[int]
     runs: list[tuple[int, ...]]
     planned: set[tuple[int, ...]]
     kills: int
@@ -70,12 +80,12 @@ class Report:
         repeated = {run[0] for run, times in Counter(self.runs).items() if times > 1}
         incomplete = {run[0] for run in self.missing} | self.failed
         if self.acks_late:
-            return incomplete | (repeated - self.interrupted)
+            return (incomplete - self.poisoned) | (repeated - self.interrupted)
         return repeated | (incomplete - (self.interrupted & self.failed))
 
     @property
     def is_clean(self) -> bool:
-        has_stray_deaths = self.acks_late and self.dead_jobs
+        has_stray_deaths = self.acks_late and self.dead_jobs > len(self.poisoned)
         return not (self.broken or self.wrong or has_stray_deaths or self.unfinished_jobs)
 
 
@@ -191,6 +201,7 @@ def run_kills(
             acks_late=acks_late,
             interrupted=_find_workflows(connection, _WAS_INTERRUPTED),
             failed=_find_workflows(connection, "status <> 'completed'"),
+            poisoned=_find_workflows(connection, _IS_POISON_PILL),
             runs=[tuple(line["run"]) for line in ledger.read(site.ledger)],
             planned={run for workflow in range(workflows) for run in plan(workflow)},
             kills=fleet.kills,
