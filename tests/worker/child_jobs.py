@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import itertools
+import linecache
 import logging
 import operator
 import os
@@ -69,9 +70,10 @@ def save_and_hang(context):
 
 
 def compute(context):
-    """Run Python code. Crash at a dump, as one now and then does, or when a file is read."""
+    """Run Python code. Crash at a dump, as one now and then does, or if its source is read."""
     signal.signal(child.DUMP_SIGNAL, lambda *_: os.abort())
-    sys.addaudithook(lambda event, _: event == "open" and os.abort())
+    linecache.clearcache()
+    sys.addaudithook(lambda event, args: event == "open" and args[0] == __file__ and os.abort())
     context.progress(0, 5, "Waiting")
     while True:
         sum(range(100))
