@@ -353,7 +353,7 @@ class TestLists:
 
         assert not CompletedJob.objects.exists()
 
-    @pytest.mark.parametrize("name", ["Lee, Ann", '"Lee, Ann"', "Eve,Smith"])
+    @pytest.mark.parametrize("name", ["Smith, Ann Lee", '"Smith, Ann Lee"', "Eve,Smith"])
     def test_a_name_with_a_comma_may_match_nothing(self, erase_list, name):
         assert erase_list(f"Spring Sale\n{name}") == 1
 
