@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -156,10 +157,29 @@ def run_zombies(folder: Path, *, mutant: str = "") -> Verdict:
     with site(folder, workers=3, producer=("{name}", "1", "zombie", "1"), mutant=mutant) as made:
         # However long that takes.
         made.environment["PGJOBS_CHAOS_LOOKS"] = "240"
-        made.revive()
+        for place in (*made.named("producer"), *made.named("maintenance")):
+            made.start_at(place)
         wait_until(lambda: _committed(made) == 2, "both jobs are enqueued")
         made.stop("producer")
+        for place in made.named("worker"):
+            # Suspended inside a transaction of maintenance, it would block the reaper for 60 s.
+            place.command += ("--no-maintain",)
+            made.start_at(place)
+        _let_a_zombie_finish(made)
         return _end(made)
+
+
+def _let_a_zombie_finish(made: ChaosSite) -> None:
+    """Mute the server for the first zombie until its handler ends.
+
+    Otherwise its heartbeat can hear of the loss first, and interrupt the handler.
+    """
+    started, *_ = wait_until(lambda: read_ledger(made.ledger).events, "the first job runs")
+    (proxy,) = (place.proxy for place in made.places if place.running.pid == started.pid)
+    proxy.mute()
+    ended = replace(started, name="end")
+    wait_until(lambda: ended in read_ledger(made.ledger).events, "the zombie's handler ends")
+    proxy.unmute()
 
 
 def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Verdict:
