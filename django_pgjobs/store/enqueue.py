@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, fields
 from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 from hashlib import sha256
@@ -314,10 +314,11 @@ class Declaration:
 
 def store_declarations(connection: Executor, declarations: Iterable[Declaration]) -> None:
     """Store what the code declares."""
-    rows = [
-        asdict(declaration) | {"key_defaults": json.loads(declaration.key_defaults)}
-        for declaration in declarations
-    ]
+    # Each call of run_jobs() stores all of them, and asdict() would copy every value.
+    columns = [field.name for field in fields(Declaration)]
+    rows = [{column: getattr(one, column) for column in columns} for one in declarations]
+    for row in rows:
+        row["key_defaults"] = json.loads(row["key_defaults"])
     text = json.dumps(rows)
     with open_transaction(connection):
         execute(connection, "enqueue/store_declarations", {"declarations": text})
