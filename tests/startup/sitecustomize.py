@@ -49,4 +49,4 @@ atexit.register(write_cache)
 atexit.register(gc.freeze)
 # tox uses the development mode, so its tests of each interpreter collect as often as a site does.
 if not sys.flags.dev_mode:
-    gc.set_threshold(10_000)
+    gc.set_threshold(100_000)

@@ -30,7 +30,7 @@ def enqueue_round(name):
 if __name__ == "__main__":
     django.setup()
     rounds = 0
-    while not select.select([sys.stdin], [], [], 0.05)[0]:
+    while not select.select([sys.stdin], [], [], 0.15)[0]:
         with transaction.atomic():
             enqueue_round(f"{sys.argv[1]}/{rounds}")
         rounds += 1
