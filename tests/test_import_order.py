@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.projects import JOBS, SETTINGS, SHOW, run
+from tests.tiers import sample
 
 __all__ = ["run"]
 
@@ -54,18 +55,24 @@ def test_a_cycle_that_works_only_from_jobs_is_entered_there(start, signals, jobs
 
 @pytest.mark.parametrize(
     ("signals", "jobs"),
-    [
-        ("sent = 1; from .jobs import send", "from .signals import sent"),
-        ("from .mails import *; from .jobs import send; sent = 2", "from .signals import sent"),
-        ("vars().update(sent=1); from .jobs import send", "from .signals import sent"),
-        ("from .jobs import send; sent = 1", "from . import signals"),
-    ],
+    sample(
+        [
+            ("sent = 1; from .jobs import send", "from .signals import sent"),
+            (
+                "from .mails import *; from .jobs import send; sent = 2",
+                "from .signals import sent",
+            ),
+            ("vars().update(sent=1); from .jobs import send", "from .signals import sent"),
+            ("from .jobs import send; sent = 1", "from . import signals"),
+        ]
+    ),
     ids=["assigned", "star", "dynamic", "module"],
 )
 def test_a_cycle_that_works_from_ready_is_entered_there(start, signals, jobs):
     assert start(signals, jobs, mails="sent = 1") == ["ready", "signals", "jobs", "shop.jobs.send"]
 
 
+@pytest.mark.exhaustive
 def test_the_error_of_another_cycle_names_the_setting_that_fixes_it(start):
     cycle = "from . import jobs; sent = 1", "from . import signals; signals.sent"
     program = """

@@ -102,7 +102,7 @@ def test_an_unknown_database_that_is_down_fails_the_read(add_alias, route):
         route()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_standby_is_replaced_even_once_it_is_down_but_not_a_clone(add_alias, route, settings):
     with PostgresServer.ephemeral(settings={"fsync": False}) as primary:
         add_alias("primary", **address_of(primary))

@@ -211,7 +211,6 @@ assert ask()
     )
 
 
-@pytest.mark.slow
 def test_a_worker_leaves_the_queues_that_its_flag_excludes(run):
     run(
         """

@@ -16,7 +16,7 @@ from tests.acceptance.jobs import (
     quick,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_chunks_are_full_though_other_jobs_stand_between_them(processes):
@@ -42,7 +42,6 @@ def test_chunks_are_full_though_other_jobs_stand_between_them(processes):
     processes.check_invariants([*(job.id for job in jobs), logging.id])
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("job", [hang_in_chunk, overrun_in_chunk], ids=["shutdown", "timeout"])
 def test_a_job_that_its_handler_has_completed_stays_so_when_the_call_is_abandoned(processes, job):
     first, second = enqueue_many([job.prepare(), job.prepare()])

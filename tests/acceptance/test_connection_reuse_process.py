@@ -17,7 +17,7 @@ from tests.acceptance.reuse_jobs import (
 from tests.acceptance.workers import result_of
 from tests.fixtures.workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 OPEN = (
     "SELECT count(*) FROM pg_stat_activity WHERE pid = ANY (%s) AND datname = current_database()"
@@ -44,7 +44,6 @@ def test_each_pool_reuses_sessions_and_closes_them_when_idle(processes):
     assert worker.wait() == 0
 
 
-@pytest.mark.exhaustive
 def test_a_forked_child_does_not_take_an_idle_session(processes):
     order = [session_of_thread, session_of_thread, session_of_fork, session_of_thread]
     jobs = enqueue_many(definition.prepare() for definition in order)

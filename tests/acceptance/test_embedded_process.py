@@ -82,6 +82,7 @@ def test_running_jobs_finish_when_the_web_server_stops(
     assert processes.value("SELECT count(*) FROM job_workers") == 0
 
 
+@pytest.mark.exhaustive
 def test_a_repeated_sigterm_does_not_end_the_drain(processes, tmp_path):
     gate = tmp_path / "gate"
     job = async_orm_after.enqueue(str(gate))
@@ -107,6 +108,7 @@ def test_a_job_that_outlasts_the_shutdown_timeout_is_requeued_uncounted(processe
     assert processes.value("SELECT attempt FROM jobs_active WHERE id = %s", job.id) == 0
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     "command", sample([UVICORN, f"{RUNSERVER} --noreload"]), ids=["uvicorn", "runserver"]
 )

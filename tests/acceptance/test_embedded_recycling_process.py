@@ -12,7 +12,7 @@ from tests.acceptance.workers import is_gone
 from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 LIMIT = 5
 RECYCLING = f"{GUNICORN} --max-requests {LIMIT}"
@@ -45,7 +45,6 @@ def test_pages_and_other_jobs_go_on_until_a_long_job_has_finished(processes, tmp
         assert [one.pid for one in processes.events("start")] == [pid, pid]
 
 
-@pytest.mark.exhaustive
 def test_overlapping_jobs_of_a_few_seconds_finish_and_the_backlog_is_left(processes):
     jobs = [convert.enqueue() for _ in range(15)]
     with serving(processes, SERVERS["threads"], jobs[0], timeout=0) as (server, pid):
@@ -56,7 +55,6 @@ def test_overlapping_jobs_of_a_few_seconds_finish_and_the_backlog_is_left(proces
     assert len(processes.events("end")) == len(processes.events("start")) < len(jobs)
 
 
-@pytest.mark.exhaustive
 def test_a_usually_short_job_that_runs_long_is_waited_for_and_others_go_on(processes, tmp_path):
     config = tmp_path / "config.py"
     config.write_text(
@@ -84,7 +82,6 @@ def test_a_usually_short_job_that_runs_long_is_waited_for_and_others_go_on(proce
         assert processes.status_of(job.id) == "completed"
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("name", SERVERS)
 def test_an_idle_process_is_replaced_at_the_limit(processes, name):
     job = quick.enqueue()
@@ -97,7 +94,6 @@ def test_an_idle_process_is_replaced_at_the_limit(processes, name):
         visit(server, 1)
 
 
-@pytest.mark.exhaustive
 def test_the_wait_is_bounded_and_pages_are_served_during_the_drain(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     config = tmp_path / "config.py"
@@ -117,7 +113,6 @@ def test_the_wait_is_bounded_and_pages_are_served_during_the_drain(processes, tm
         wait_until(lambda: is_gone(pid), "the process is replaced")
 
 
-@pytest.mark.exhaustive
 def test_sigterm_is_not_postponed(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     with serving(processes, SERVERS["threads"], job, timeout=0.2) as (server, _):

@@ -12,7 +12,7 @@ from tests.acceptance.jobs import gated
 from tests.acceptance.web_servers import GUNICORN, WEB, serving
 from tests.fixtures.workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_a_slow_request_does_not_delay_the_drain(processes, tmp_path):

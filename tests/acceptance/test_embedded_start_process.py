@@ -130,7 +130,7 @@ def test_starting_a_worker_that_was_never_embedded_is_refused(monkeypatch):
         embedded.start_worker()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("options", sample(["", "--workers 2"]))
 def test_uvicorn_starts_and_drains_a_worker_without_a_request(processes, tmp_path, options):
     job = gated.enqueue(gate=str(tmp_path / "gate"))

@@ -43,7 +43,6 @@ def test_a_fork_of_the_worker_exits_when_the_handler_returns(processes, definiti
     processes.check_invariants([job_id])
 
 
-@pytest.mark.slow
 def test_what_a_handler_leaves_behind_does_not_keep_the_process(processes):
     job_id = stay_behind.enqueue().id
     worker = processes.worker()

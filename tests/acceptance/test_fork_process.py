@@ -20,7 +20,6 @@ from tests.fixtures.workers import wait_until
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("start_mode")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [

@@ -20,7 +20,6 @@ def project(tables, tmp_path, conninfo):
     return Project(tmp_path, conninfo)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
@@ -81,7 +80,6 @@ def spin():
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("patch", "command"),
     [

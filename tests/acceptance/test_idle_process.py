@@ -13,7 +13,7 @@ from tests.own_server import insert_job, migrated_server
 
 from .jobs import quick
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 LOSE = """
 UPDATE jobs_active SET status = 'running', attempt = 1, claims = 1, locked_by = 'killed',
@@ -65,7 +65,6 @@ def test_one_run_from_a_timer_does_all_that_is_due(server, tmp_path):
         wait_until(lambda: processes.value(clients) == 1, "no connection is left")
 
 
-@pytest.mark.exhaustive
 def test_a_poll_is_one_statement_even_beside_an_unserved_backlog(server, tmp_path):
     url = f"{server.url()}?options=-c%20log_statement%3Dall"
 

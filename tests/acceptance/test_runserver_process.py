@@ -97,6 +97,7 @@ class TestAOnceOnlyJob:
         wait_until(lambda: WAITING in server.output() or "worker stopped" in server.output(), "it")
         assert WAITING in server.output()
 
+    @pytest.mark.exhaustive
     @pytest.mark.parametrize("suffix", sample([".py", ".env"]))
     def test_a_reload_waits_for_it(self, processes, tmp_path, charge, reloading, suffix):
         with reloading(suffix) as (server, _):
@@ -133,6 +134,7 @@ class TestAOnceOnlyJob:
         assert processes.status_of(charge.id) == "completed"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     "setting", sample(["PGJOBS['JOB_MODULES'] = ['edited']", "ROOT_URLCONF = 'edited'"])
 )

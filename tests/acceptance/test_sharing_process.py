@@ -25,7 +25,6 @@ def worker(processes):
     return processes.worker(durations={"LEASE_DURATION": 600, "TIMEOUT_GRACE": 600})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pool", "timeout"), sample([("threads", None), ("async", 0.5), ("processes", 0.5)])
 )

@@ -63,7 +63,6 @@ def worker(server, tmp_path):
         process.wait(PATIENCE)
 
 
-@pytest.mark.slow
 def test_it_starts_when_the_server_comes_up(server, worker):
     process, log = worker
 

@@ -89,7 +89,6 @@ def test_a_worker_that_reports_a_crash_keeps_no_connection(processes):
     wait_until(lambda: processes.value(left, others) == 0, "no connection of Django's is left")
 
 
-@pytest.mark.slow
 def test_maintenance_reports_a_task_whose_worker_has_died(processes):
     result = tasks.hang.using(backend="reports").enqueue()
     maintenance, worker = processes.maintenance(), processes.worker()

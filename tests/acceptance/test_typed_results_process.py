@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance import typed_jobs
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_every_pool_returns_an_object_whose_validator_queries(processes):

@@ -28,7 +28,6 @@ BACKENDS = """
 """
 
 
-@pytest.mark.slow
 def test_a_bulk_insert_keeps_every_slot_of_every_worker_busy(processes, tmp_path):
     for _ in range(2):
         processes.worker("--concurrency", "4", durations=HARDLY_POLLS)

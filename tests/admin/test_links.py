@@ -15,6 +15,7 @@ from django_pgjobs.operations.access.groups import GROUPS, make_groups
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.night import ADMIN, Night
+from tests.tiers import sample
 
 SCHEDULE_EDITOR = ("add_cronschedule", "change_cronschedule", "run_schedule", "pause_schedule")
 
@@ -65,7 +66,7 @@ def pages(connection):
     # A user of all tenants is refused the least, and has the most pages to open.
     [pytest.param(None, marks=pytest.mark.exhaustive), "tests.operators.only_tenant_7"],
 )
-@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.parametrize("group", sample(GROUPS))
 def test_no_link_or_button_refuses_a_predefined_group(pages, client_of, settings, group, tenants):
     settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": tenants}
     make_groups()

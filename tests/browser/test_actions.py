@@ -125,6 +125,7 @@ def test_a_double_click_enqueues_one_job(visitor, connection):
     assert page.url.endswith(f"/{ActiveJob.objects.get().pk}/change/")
 
 
+@pytest.mark.exhaustive
 def test_a_queue_is_resumed_by_keyboard(visitor, pages):
     page = visitor.open(pages["overview"])
 

@@ -14,7 +14,7 @@ from tests.admin.conftest import url
 from tests.fixtures.browser import check_accessibility
 from tests.fixtures.workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_the_page_says_that_nothing_recovers_the_jobs(visitor, processes, settings, tmp_path):

@@ -35,7 +35,7 @@ OTHERS = (
 )
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("names", [SOME, pytest.param(OTHERS, marks=pytest.mark.exhaustive)])
 def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, names, monkeypatch):
@@ -90,7 +90,7 @@ def test_code_stands_on_the_line_of_its_sentence(visitor, pages):
     expect(code).to_have_css("overflow", "visible")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_phone_shows_the_search_button_and_every_filter(visitor, pages):
     for name in ("jobs dead", "log"):
         form = visitor.open(pages[name], width=390).locator("#changelist-search")

@@ -37,6 +37,7 @@ def test_a_new_problem_appears_beside_an_unfolded_part(visitor, label):
     expect(unfolded).to_be_focused()
 
 
+@pytest.mark.exhaustive
 def test_a_focused_button_is_not_replaced(visitor):
     factories.dead_job(fingerprint="f1")
     page = visitor.open(ADMIN)

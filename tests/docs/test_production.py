@@ -18,7 +18,7 @@ __all__ = ["web"]
 
 CHECKLIST = DOCS / "start" / "production.md"
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 class Operator(TutorialReader):

@@ -15,7 +15,7 @@ def broken(name, play):
     return [str(figure) for figure in run_trial(name, SEED, play) if not figure.holds]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_limits_give_all_that_they_allow(tmp_path):
     with player(tmp_path) as play:
         assert broken("budget", play) + broken("bystanders", play) == []

@@ -28,7 +28,6 @@ def interrupt(day, cause, code, *, after, before):
     day.jobs_end()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cause", sample(CAUSES))
 @play()
 def test_billing_is_interrupted(day, cause):

@@ -9,7 +9,7 @@ import pytest
 
 from tests.fixtures.workers import PATIENCE, ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def play(options):
@@ -25,7 +25,6 @@ def test_the_failure_of_a_once_only_job_outlasts_each_kind_of_outage():
     assert "7 clean, 0 broken, 0 never fired" in output
 
 
-@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_a_sample_of_all_cases_is_clean():
     clean = int(play("--sample 20 --seed 1").splitlines()[-1].split()[0])

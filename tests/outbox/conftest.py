@@ -11,7 +11,7 @@ from tests.programs import require_program
 
 from .brokers import BROKERS, Broker
 
-_SLOW_TO_START = {"sqs": [pytest.mark.slow], "rabbitmq": [pytest.mark.slow]}
+_SLOW_TO_START = {"sqs": [pytest.mark.slow], "rabbitmq": [pytest.mark.exhaustive]}
 
 
 @pytest.fixture(

@@ -19,6 +19,7 @@ from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import run_jobs
 from tests.chaos.proxy import Proxy
 from tests.fixtures.workers import wait_until
+from tests.tiers import sample
 from tools.machine import LOOPBACK, free_port
 
 from .kafka_proxy import KafkaProxy
@@ -56,7 +57,7 @@ def refuse_five(address, data):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("broker", ["rabbitmq", "sqs"], indirect=True)
+@pytest.mark.parametrize("broker", sample(["sqs", "rabbitmq"]), indirect=True)
 def test_one_bad_queue_or_event_stops_only_itself(broker, settings):
     target = dict(broker.settings)
     if target["URL"].startswith("sqs"):

@@ -17,6 +17,7 @@ from psycopg.errors import SerializationFailure
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many
 from tests.app.jobs import noop
 from tests.backend.conftest import worker  # noqa: F401
+from tests.tiers import sample
 
 CLIENTS = 4
 KEYS = 6
@@ -75,12 +76,14 @@ def request(dice, chosen, level):
 @pytest.mark.usefixtures("kinds", "worker")
 @pytest.mark.parametrize(
     ("names", "level"),
-    [
-        ("replace", "READ COMMITTED"),
-        ("unique throttle", "READ COMMITTED"),
-        ("", "READ COMMITTED"),
-        ("replace dependent", "REPEATABLE READ"),
-    ],
+    sample(
+        [
+            ("replace", "READ COMMITTED"),
+            ("unique throttle", "READ COMMITTED"),
+            ("", "READ COMMITTED"),
+            ("replace dependent", "REPEATABLE READ"),
+        ]
+    ),
 )
 def test_one_call_per_transaction_never_deadlocks(kinds, background, names, level):
     chosen = [kinds[name] for name in names.split() or kinds]

@@ -546,6 +546,7 @@ def test_short_random_sequences_agree_with_the_model(connection):
     assert MACHINE.met["a stale claim reports while another runs the job"]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(0 if "PGJOBS_EXAMPLES" in os.environ else 3600)
 def test_random_sequences_agree_with_the_model_and_hit_the_rare_events(connection):
     """For an overnight run, set PGJOBS_EXAMPLES=2000."""

@@ -40,7 +40,6 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
@@ -81,7 +80,6 @@ def contents(site):
     return re.sub("[()]", "", "".join(site.schema())), counts(site)
 
 
-@pytest.mark.exhaustive
 def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_path):
     blocks = [block.code for block in blocks_of(DOCS / "operate/backups.md")]
     (drop_keys,) = [code for code in blocks if "DROP CONSTRAINT" in code]

@@ -6,7 +6,7 @@ import pytest
 
 from tests.releases.sites import WITH_DEFAULTS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_pickles_load_in_both_directions(site, previous):

@@ -41,7 +41,6 @@ def upgraded(role, site, previous):
     return site
 
 
-@pytest.mark.slow
 def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, role, previous):
     grant(upgraded, previous, role, *ROLES)
 

@@ -98,11 +98,15 @@ def test_only_the_attempts_own_program_is_killed_and_logged(time_out, function, 
 
 @pytest.mark.parametrize(
     "function",
-    [
-        pytest.param(lambda: kept.append(start()), id="module"),
-        pytest.param(lambda: setattr(per_thread, "program", start()), id="thread local"),
-        pytest.param(lambda: threading.Thread(target=hold, args=[start()]).start(), id="thread"),
-    ],
+    sample(
+        [
+            pytest.param(lambda: kept.append(start()), id="module"),
+            pytest.param(lambda: setattr(per_thread, "program", start()), id="thread local"),
+            pytest.param(
+                lambda: threading.Thread(target=hold, args=[start()]).start(), id="thread"
+            ),
+        ]
+    ),
 )
 def test_a_program_that_other_jobs_can_reach_keeps_running(time_out, function):
     time_out(function)
@@ -110,6 +114,7 @@ def test_a_program_that_other_jobs_can_reach_keeps_running(time_out, function):
     assert survived()
 
 
+@pytest.mark.exhaustive
 def test_a_program_whose_pipe_is_shared_keeps_running(time_out):
     time_out(lambda: kept.append(start(stdin=subprocess.PIPE).stdin))
 

@@ -123,7 +123,7 @@ def test_a_stopped_server_starts_again_on_its_port(server):
     assert server.port == port
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_an_immediate_stop_is_a_crash_from_which_the_next_start_recovers(server):
     server.stop("immediate")
 

@@ -49,7 +49,7 @@ def log_that_calls(before):
         logger.removeFilter(note)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("pool", ["threads", "async"])
 def test_failures_wait_for_a_slow_log(connection, declare, worker, pool):
     started, unlogged = [], []

@@ -114,7 +114,7 @@ def megabytes_of(pid, field="VmRSS"):
     return int(status.partition(f"{field}:")[2].split()[0]) // 1024
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="Only glibc can be trimmed.")
 @pytest.mark.parametrize("pool", ["threads", "processes"])
 def test_a_process_shrinks_after_a_burst(processes, pool):

@@ -15,6 +15,7 @@ from tests import factories
 from tests.admin.conftest import change_schedule, messages_of, url
 from tests.admin.forms import SCHEDULE
 from tests.admin.schedules.pages import page_of, post_action
+from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
 
@@ -41,7 +42,7 @@ def warnings_in(response):
 
 
 @pytest.mark.parametrize("stop", [confirm_pause, pause_selected, uncheck, delete])
-@pytest.mark.parametrize(("name", "tenant"), [('<b>"daily" digest', 7), ("2027", 0)])
+@pytest.mark.parametrize(("name", "tenant"), sample([('<b>"daily" digest', 7), ("2027", 0)]))
 def test_stopping_a_schedule_links_to_its_waiting_runs(operator, stop, name, tenant):
     schedule = factories.CronScheduleFactory(name=name, tenant_id=tenant)
     own = {"meta": {"schedule": name}, "tenant_id": tenant}

@@ -21,6 +21,7 @@ from django_pgjobs.operations.actions import step_forecasts
 from django_pgjobs.operations.actions.rescheduling import replay_workflow
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
+from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
 
@@ -94,7 +95,7 @@ def trip(declare, effects, outage):
     return trip
 
 
-@pytest.mark.parametrize("is_encrypted", [False, True])
+@pytest.mark.parametrize("is_encrypted", sample([False, True]))
 @pytest.mark.parametrize("ends", ["raise", "wrap", "cancel"])
 def test_the_main_button_of_a_saga_leads_to_a_repair_with_all_its_effects(
     operator, trip, effects, outage, settings, *, ends, is_encrypted

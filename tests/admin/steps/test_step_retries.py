@@ -47,7 +47,7 @@ def failing(client):
     return [(problem, fix) for problem, fix in problems if problem.kind == "failing"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("tries", sample([5, None]))
 def test_a_hundred_failures_are_a_problem_that_its_button_ends(operator, pay, errors, tries):
     for _ in range(100):

@@ -26,7 +26,7 @@ from . import tasks, untidy
 __all__ = ["events"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("pool", sample(["prefork", "threads"]))
 def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events, pool):
     configure(processes, accept_content=["json"], worker_concurrency=1)

@@ -16,6 +16,7 @@ from django_pgjobs.monitoring.jobs.redrives import advise_redrive
 from django_pgjobs.operations.actions.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.store.gates.hooks import declare_hooks
 from django_pgjobs.testing import run_jobs
+from tests.tiers import sample
 
 from . import tasks
 
@@ -60,7 +61,7 @@ CANVASES = {
 }
 
 
-@pytest.mark.parametrize("how", ["cancelled", "expired"])
+@pytest.mark.parametrize("how", sample(["cancelled", "expired"]))
 @pytest.mark.parametrize("shape", CANVASES)
 def test_a_canvas_ends_with_its_task_and_continues_after_a_redrive(shape, how):
     first = tasks.total.si([]).set(expires=-1 if how == "expired" else None)

@@ -12,7 +12,7 @@ from . import tasks
 __all__ = ["events", "start"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     "pool", ["prefork", pytest.param("threads", marks=pytest.mark.exhaustive)]
 )

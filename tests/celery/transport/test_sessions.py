@@ -46,7 +46,6 @@ def what_follows(query, **options):
     return next_session == session, next_state == state
 
 
-@pytest.mark.slow
 def test_a_child_reuses_a_session_only_as_good_as_new(start):
     start(INCLUDE)
 

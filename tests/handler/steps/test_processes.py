@@ -77,6 +77,7 @@ def test_a_cancellation_waits_for_a_step_but_a_timeout_does_not(processes):
     assert "abandoned" not in worker.output()
 
 
+@pytest.mark.exhaustive
 def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):
     limit_to_tenants(granted, "producer", "worker", "maintenance", "reader")
     with (

@@ -22,6 +22,7 @@ from django_pgjobs.monitoring.durations import duration
 from django_pgjobs.operations import cancel, change_limit
 from django_pgjobs.testing import advance, run_jobs
 from tests.management.calls import run
+from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
 
@@ -218,7 +219,7 @@ class TestTheRecipe:
         assert migrate() == ""
         assert remind.enqueue(7, 1).created is (kind == "group")
 
-    @pytest.mark.parametrize("options", [{}, {"atomic": True}, {"debounce": 5}])
+    @pytest.mark.parametrize("options", sample([{}, {"atomic": True}, {"debounce": 5}]))
     @pytest.mark.parametrize("first", [None, ConnectionError(), Snooze(60)])
     def test_a_reminder_that_saves_its_row_is_sent_once(self, deploy, migrate, options, first):
         at = timezone.now()

@@ -88,6 +88,7 @@ def reporting_standby(primary, slot):
             yield standby
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("slot", "cause"), sample([("", "standby"), ("reports", "'reports'")]))
 def test_a_report_on_a_standby(server, slot, cause):
     with reporting_standby(server, slot) as standby:
@@ -109,6 +110,7 @@ def test_the_slot_of_a_standby_that_is_gone(server):
     assert not findings(server, "vacuum")
 
 
+@pytest.mark.exhaustive
 def test_a_long_running_query(server, background):
     with session(server) as report:
         query = background(report.execute, "SELECT pg_sleep(%s)", [PATIENCE])
@@ -119,6 +121,7 @@ def test_a_long_running_query(server, background):
             query.result()
 
 
+@pytest.mark.exhaustive
 def test_few_connections_are_left(server):
     with ExitStack() as sessions:
         for _ in range(8):
@@ -129,6 +132,7 @@ def test_few_connections_are_left(server):
     assert " of 10 " in finding.text
 
 
+@pytest.mark.exhaustive
 def test_a_listener_lets_notifications_pile_up(server):
     with session(server) as listener, session(server) as connection:
         listener.execute("LISTEN theirs")

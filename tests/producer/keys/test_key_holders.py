@@ -23,6 +23,7 @@ from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.testing.worker import InlineWorker
 from tests import factories
 from tests.app.jobs import noop
+from tests.tiers import sample
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -148,7 +149,7 @@ def through_sql(pay):
         )
 
 
-@pytest.mark.parametrize("deletion", ["purge", "partition"])
+@pytest.mark.parametrize("deletion", sample(["purge", "partition"]))
 @pytest.mark.parametrize("case", ["job", "batch", "same batch", "debounce"])
 def test_the_outcome_of_a_deleted_successor_is_handed_over(declare, deploy, case, deletion):
     @declare

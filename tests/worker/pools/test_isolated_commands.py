@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs import get_job
 from tests.fixtures.workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -38,7 +38,6 @@ def test_each_run_has_its_own_process_and_all_of_its_output(processes, enqueue):
     assert "not captured" in worker.output()
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("flags", [(), ("--process-concurrency", "2")])
 def test_commands_run_side_by_side_and_leave_no_process(processes, enqueue, flags):
     worker = processes.worker(*flags, durations={"TIMEOUT_GRACE": 1})

@@ -11,6 +11,7 @@ import pytest
 
 from django_pgjobs.worker.preload.inheritance import find_lost_threads
 from tests.fixtures.workers import wait_until
+from tests.tiers import sample
 
 pytestmark = pytest.mark.slow
 
@@ -21,7 +22,7 @@ def port():
         yield server.getsockname()[1]
 
 
-@pytest.mark.parametrize("has_pool", [False, True])
+@pytest.mark.parametrize("has_pool", sample([False, True]))
 def test_a_query_at_import_leaves_no_session_to_share(shop, has_pool):
     code = """
         from django.db import connection
@@ -36,6 +37,7 @@ def test_a_query_at_import_leaves_no_session_to_share(shop, has_pool):
     assert "--preload" not in worker.output()
 
 
+@pytest.mark.exhaustive
 def test_a_cache_that_ignores_close_is_dropped(shop, port):
     """Django's backend for Redis is one."""
     code = f"""
@@ -51,6 +53,7 @@ def test_a_cache_that_ignores_close_is_dropped(shop, port):
     assert shop.observe() == [False]
 
 
+@pytest.mark.exhaustive
 def test_an_open_connection_is_named_and_children_are_interpreters(shop, port):
     worker = shop.start(f"import socket; CLIENT = socket.create_connection(('127.0.0.1', {port}))")
 
@@ -58,6 +61,7 @@ def test_an_open_connection_is_named_and_children_are_interpreters(shop, port):
     assert not shop.run()[0]["is_forked"]
 
 
+@pytest.mark.exhaustive
 def test_so_is_a_connection_that_the_template_opens_later(shop, port):
     code = f"""
         import socket
@@ -102,6 +106,7 @@ def test_output_to_the_journal_is_no_open_connection():
     assert result.returncode == 0
 
 
+@pytest.mark.exhaustive
 def test_children_do_not_share_the_queues_of_a_process_executor(shop):
     worker = shop.start("""
         from concurrent.futures import ProcessPoolExecutor
@@ -264,6 +269,7 @@ def test_the_exit_of_a_child_spares_a_shared_temporary_directory(shop):
     assert shop.observe(2) == [True, True]
 
 
+@pytest.mark.exhaustive
 def test_a_child_ends_as_an_interpreter_does(shop):
     worker = shop.start("""
         import atexit, threading

@@ -11,7 +11,7 @@ import pytest
 
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 SETTINGS = """
 import sentry_sdk

@@ -67,6 +67,7 @@ def test_supervised_workers_have_their_own_identities(shop):
     assert wait_until(lambda: shop.processes.value(query), "both have registered")
 
 
+@pytest.mark.exhaustive
 def test_no_zombie_or_descriptor_stays(shop):
     worker = shop.start()
     template = template_of(worker)
@@ -137,6 +138,7 @@ def test_a_job_survives_the_template_and_later_ones_get_interpreters(shop, optio
     assert "worker exited" not in worker.output()
 
 
+@pytest.mark.exhaustive
 def test_a_worker_that_dies_after_the_template_is_replaced(shop):
     supervisor = shop.start("", "--processes=1")
     pid = wait_until(lambda: shop.processes.value("SELECT pid FROM job_workers"), "it is listed")
@@ -158,6 +160,7 @@ def test_a_template_that_hangs_is_killed_and_costs_no_attempt(shop):
     assert is_gone(template_of(worker))
 
 
+@pytest.mark.exhaustive
 def test_a_child_does_not_return_to_the_caller_of_the_command(shop, conninfo, connection):
     project = Project(shop.folder, conninfo)
     project.write(

@@ -86,6 +86,7 @@ def test_a_shared_executor_keeps_what_other_jobs_use(declare, worker, gate, busy
     assert ran == ["other", "cached"]
 
 
+@pytest.mark.exhaustive
 def test_a_handler_that_waits_for_its_executor_is_freed(declare, worker, gate, settings):
     settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 3}
     ran = []

@@ -249,7 +249,7 @@ def test_a_library_does_not_go_on_after_its_wait_was_ended(run, monkeypatch, blo
     assert "answered" not in run(source, before_answer=interrupts.stop_sparing_libraries)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_library_does_not_use_half_of_a_killed_programs_output(run, declare, worker, settings):
     settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 600}
     is_running, has_ended = threading.Event(), threading.Event()
