@@ -133,6 +133,7 @@ class Run:
     def __call__(self, source, *, kind=JobTimeout, before_answer=None, is_endless=False):
         names = self.names | {"library": self.library, "Snooze": Snooze, "suppress": suppress}
         exec("def handler():\n  " + source.replace("\n", "\n  "), names)  # noqa: S102
+        other_threads = threading.enumerate()
         thread = threading.Thread(target=self.handle, args=[names["handler"]], daemon=True)
         thread.start()
         wait_until(lambda: self.has_arrived(thread), "the handler is in its long call")
@@ -140,7 +141,7 @@ class Run:
 
         def is_wanted():
             looks.append(None)
-            return True
+            return thread.is_alive()
 
         interrupt = interrupts.Interrupt(thread.ident, kind, threading.Lock(), is_wanted)
         sender = threading.Thread(target=interrupt.send, daemon=True)
@@ -152,6 +153,10 @@ class Run:
             self.answer.release()
         thread.join(PATIENCE)
         sender.join(PATIENCE)
+        # Wait for the thread of a second interrupt. Without the GIL, it would be freed in the next
+        # test's handler, whose exception a weak reference's callback would then swallow.
+        for started in set(threading.enumerate()).difference(other_threads):
+            started.join(PATIENCE)
         return self.seen
 
     def has_arrived(self, thread):
