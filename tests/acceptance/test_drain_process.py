@@ -71,7 +71,6 @@ def beats(settings):
     }
 
 
-@pytest.mark.exhaustive
 @pytest.mark.usefixtures("beats")
 def test_jobs_of_a_suspended_worker_run_elsewhere_and_count_once(processes, tmp_path):
     # Without the operator its jobs would come back in five minutes.

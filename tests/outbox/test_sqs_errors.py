@@ -11,7 +11,6 @@ import pytest
 from django_pgjobs.models import Breaker, JobAttempt
 from django_pgjobs.outbox import publish
 from django_pgjobs.testing import run_jobs
-from tests.tiers import sample
 from tools.machine import LOOPBACK
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
@@ -58,19 +57,17 @@ def sqs(settings):
 
 @pytest.mark.parametrize(
     ("name", "query_code", "is_outage"),
-    sample(
-        [
-            ("AccessDeniedException", "AccessDenied", False),
-            ("KmsAccessDenied", "KMS.AccessDeniedException", False),
-            ("KmsDisabled", "KMS.DisabledException", False),
-            ("KmsInvalidKeyUsage", "KMS.InvalidKeyUsageException", False),
-            ("KmsInvalidState", "KMS.InvalidStateException", False),
-            ("KmsNotFound", "KMS.NotFoundException", False),
-            # These are about the account, so its other queues would fail too.
-            ("KmsThrottled", "KMS.ThrottlingException", True),
-            ("UnrecognizedClientException", "InvalidClientTokenId", True),
-        ]
-    ),
+    [
+        ("AccessDeniedException", "AccessDenied", False),
+        ("KmsAccessDenied", "KMS.AccessDeniedException", False),
+        ("KmsDisabled", "KMS.DisabledException", False),
+        ("KmsInvalidKeyUsage", "KMS.InvalidKeyUsageException", False),
+        ("KmsInvalidState", "KMS.InvalidStateException", False),
+        ("KmsNotFound", "KMS.NotFoundException", False),
+        # These are about the account, so its other queues would fail too.
+        ("KmsThrottled", "KMS.ThrottlingException", True),
+        ("UnrecognizedClientException", "InvalidClientTokenId", True),
+    ],
 )
 def test_only_an_error_about_the_account_opens_the_breaker(sqs, name, query_code, is_outage):
     sqs.error = name, query_code

@@ -20,7 +20,6 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import factories
 from tests.admin.conftest import MODELS, agree, url
 from tests.admin.navigation import ATTEMPTS, JOBS, follow, ids
-from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
 
@@ -328,29 +327,27 @@ def test_searching_payloads_needs_the_payload_permission(viewer):
 
 @pytest.mark.parametrize(
     "search",
-    sample(
-        [
-            "send mail",
-            "9" * 19,
-            "9" * 5000,
-            "-1",
-            "id:abc",
-            "tenant:99999999999999999999",
-            "payload:secret",
-            "job:",
-            '"',
-            "'",
-            'job:"a\' OR 1=1 --"',
-            "id:1 id:2",
-            "\u0661\u0662",
-            "\N{GRINNING FACE}",
-            "%",
-            "a=" + "9" * 5000,
-            "a=NaN",
-            "a=1e999",
-            "key:\\",
-        ]
-    ),
+    [
+        "send mail",
+        "9" * 19,
+        "9" * 5000,
+        "-1",
+        "id:abc",
+        "tenant:99999999999999999999",
+        "payload:secret",
+        "job:",
+        '"',
+        "'",
+        'job:"a\' OR 1=1 --"',
+        "id:1 id:2",
+        "\u0661\u0662",
+        "\N{GRINNING FACE}",
+        "%",
+        "a=" + "9" * 5000,
+        "a=NaN",
+        "a=1e999",
+        "key:\\",
+    ],
 )
 def test_an_invalid_search_finds_nothing(operator, search):
     factories.running_job(attempt=2)
@@ -503,13 +500,11 @@ def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator, smal
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
-    sample(
-        [
-            lambda rows: rows.annotate(total=Count("id")),
-            lambda rows: rows.annotate(total=Count("id")).filter(total=1),
-            lambda rows: rows.annotate(double=F("id") * 2).distinct(),
-        ]
-    ),
+    [
+        lambda rows: rows.annotate(total=Count("id")),
+        lambda rows: rows.annotate(total=Count("id")).filter(total=1),
+        lambda rows: rows.annotate(double=F("id") * 2).distinct(),
+    ],
     ids=["aggregate", "having", "distinct"],
 )
 @pytest.mark.usefixtures("small_pages")

@@ -17,7 +17,6 @@ from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.executors import track_executor_calls
 from django_pgjobs.worker.run.stopping.leftovers import end_leftovers
 from tests.fixtures.workers import PATIENCE, wait_until
-from tests.tiers import sample
 from tests.worker.attempts import new_attempt
 from tests.worker.in_process import wait_for_all, worker
 
@@ -116,7 +115,7 @@ def test_an_attempt_that_ends_as_the_loop_starts_ends_the_coroutine(
     assert background(call_in, attempt, messages.send_all).result(PATIENCE) == "cancelled"
 
 
-@pytest.mark.parametrize("is_in_time", sample([True, False]))
+@pytest.mark.parametrize("is_in_time", [True, False])
 def test_cleanup_after_a_force_stop_has_the_grace_period(
     attempt, messages, background, is_in_time
 ):
