@@ -240,9 +240,10 @@ def _judge_process(verdict: Verdict, process: Process) -> None:
         # Caught exceptions are logged as errors or warnings. Any other traceback was uncaught.
         if UNCAUGHT.search(record) and not CAUGHT.match(record):
             verdict.problems.append(f"{name}: {record[-3000:]}")
-    # The reaper logs each lost attempt, so those records grow with the kills and not with time.
-    records = len(re.findall(r"(?m)^@ (?!.* attempt lost: )", log))
-    bound = RECORDS_BESIDES + RECORDS_A_SECOND * process.age
+    records = len(re.findall(r"(?m)^@ ", log))
+    # The reaper may log each lost attempt once. Their number grows with the kills, not with time.
+    lost_attempts = set(re.findall(r" attempt lost: .*", log))
+    bound = RECORDS_BESIDES + RECORDS_A_SECOND * process.age + len(lost_attempts)
     if records > bound:
         verdict.problems.append(f"{name} wrote {records} records in {process.age:.0f} s")
 
