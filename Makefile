@@ -18,9 +18,8 @@ PYTEST := $(BIN)/python -m pytest
 
 # Options of pytest, as in: make pytest PYTEST_OPTIONS="-x -k claim"
 PYTEST_OPTIONS ?= -n logical --dist worksteal
-# One part of `make exhaustive`: a number up to PARTS, or a corner of `.ci/run versions`.
+# One part of `make exhaustive`: a share of the tests such as 2/6, or a corner of `.ci/run versions`.
 PART :=
-PARTS := 6
 # For `make search` and `make integration`. Each suite has its own defaults and OPTIONS.
 NAME :=
 SEED :=
@@ -66,10 +65,10 @@ serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to l
 thorough: $(READY) ## run the standard and slow tests, as CI does
 	$(PYTEST) --tier standard,slow --time-by-folder $(PYTEST_OPTIONS)
 
-exhaustive: $(READY) ## run the tests and versions that CI leaves out; PART=1 runs one part
+exhaustive: $(READY) ## run the tests and versions that CI leaves out; PART=2/6 runs one part
 ifeq ($(filter py%,$(PART)),)
 	PGJOBS_COLD_STARTS=1 $(PYTEST) --tier exhaustive --time-by-folder \
-	    $(if $(PART),--part $(PART)/$(PARTS)) $(PYTEST_OPTIONS)
+	    $(if $(PART),--part $(PART)) $(PYTEST_OPTIONS)
 endif
 ifeq ($(filter-out py%,$(PART)),)
 	.ci/run versions $(PART)

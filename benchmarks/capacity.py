@@ -33,7 +33,7 @@ class Case:
         size: the size of its argument, which is incompressible.
         failures: attempts that fail before one succeeds.
         delay: before it is due.
-        has_key: it has a random idempotency key.
+        has_key: it has a random unique key.
         is_bulk: all jobs are enqueued in one transaction instead of one each.
         claim: the claim batch size.
         has_checkpoints: run a checkpoint between enqueue and claim, and another before vacuum.
@@ -126,7 +126,7 @@ def _enqueue(case: Case, jobs: int) -> None:
 
     prepared = [
         carry.using(
-            delay=case.delay, idempotency_key=secrets.token_hex(16) if case.has_key else None
+            delay=case.delay, unique_key=secrets.token_hex(16) if case.has_key else None
         ).prepare(text=secrets.token_hex(case.size // 2), failures=case.failures)
         for _ in range(jobs)
     ]

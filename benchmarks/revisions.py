@@ -1,7 +1,7 @@
 """``revisions``: regression check of the working tree against another commit, in turns.
 
 Each side has its own database, with its own schema, and its own processes. Each has the
-``benchmarks/settings.py`` of its own commit, which sets ``DEFAULTS`` if that commit needs it.
+``benchmarks/settings.py`` of its own commit.
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.15.0"
+__version__ = "0.16.0"
 
 #: Where the names that only type checkers import above are found on first use.
 _DEFERRED_NAMES: Final = {

@@ -135,7 +135,7 @@ def _before_migrate(
     from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
 
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
-    from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
+    from .migrations._names import find_clashing_models, names_taken_error  # noqa: PLC0415
     from .migrations._sql import make_tables  # noqa: PLC0415
     from .store.ddl import created_names  # noqa: PLC0415
 
@@ -151,7 +151,7 @@ def _before_migrate(
         _warn_of_unfinished_jobs(using)
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):
-        raise clash_error(clashes)
+        raise names_taken_error(clashes)
     module, _ = MigrationLoader.migrations_module("django_pgjobs")
     if module is None:
         # The project has turned our migrations off, with MIGRATION_MODULES.
@@ -229,10 +229,12 @@ def _prepare_job_database(using: str, verbosity: int, *, is_flush: bool) -> None
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .operations.schedules.declared_schedules import synchronize  # noqa: PLC0415
+    from .producer.keys.former_names import job_aliases_json  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.restores import advance_sequences  # noqa: PLC0415
+    from .store.pauses import extend_job_pauses  # noqa: PLC0415
 
     settings = get_settings()
     connection = connections[using]
@@ -252,6 +254,7 @@ def _prepare_job_database(using: str, verbosity: int, *, is_flush: bool) -> None
         queue=settings.default_queue, max_attempts=settings.default_max_attempts
     )
     declare_hooks(connection, hooks)
+    extend_job_pauses(connection, job_aliases_json())
     store_declarations(connection, list_declarations(registry))
     with on_shard(using):
         changes = synchronize(registry)

@@ -20,7 +20,7 @@ from .conf import MAX_SHARDS, get_shards
 from .definitions.registry import registry
 from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
-from .models.internal import JobPlace
+from .models.internal import JobDeclaration, JobPlace
 from .store.maintenance import restores
 from .store.shards import ids
 from .utils.parsing.tenants import may_be_hash
@@ -72,6 +72,16 @@ def make_room_in_group(*, instance: JobPlace, raw: bool, using: str, **kwargs: A
         restores.advance_sequence(connections[using], "jobs_place", past=abs(instance.place))
         # Positions are renumbered on commit, so an earlier load used a different primary key.
         JobPlace.objects.using(using).filter(gate=instance.gate, job_id=instance.job_id).delete()
+
+
+@receiver(post_save, sender=JobDeclaration)
+def restore_tenant_argument(
+    *, instance: JobDeclaration, raw: bool, using: str, **kwargs: Any
+) -> None:
+    """Store ``tenant_by`` again, which a trigger clears when a declaration replaces another."""
+    if raw and instance.tenant_by:
+        rows = JobDeclaration.objects.using(using).filter(pk=instance.pk)
+        rows.update(tenant_by=instance.tenant_by)
 
 
 @receiver(pre_save, sender=CronSchedule)

@@ -25,6 +25,7 @@
     │   ├── ProcessDied
     │   ├── PoisonPill
     │   ├── StepError
+    │   │   └── StepOrderError
     │   ├── StorageUnavailable
     │   ├── TooManyReruns
     │   ├── UndecodablePayload
@@ -220,6 +221,10 @@ class StepError(AttemptError):
     """A handler used steps in a way that cannot work. The job is not retried."""
 
 
+class StepOrderError(StepError):
+    """A replay came to a new step before a stored one. The job is retried, without hooks."""
+
+
 class StorageUnavailable(AttemptError):
     """The payload storage failed. The job is requeued without counting the attempt."""
 
@@ -247,7 +252,7 @@ class EventRefused(PgJobsError):
 
 
 class ResultNotStored(PgJobsError):
-    """A job is completed, but its result could not be stored or rebuilt. The message says why."""
+    """A job's result could not be stored or rebuilt, or an awaited job has none."""
 
     #: The stored data, if it no longer fits the job's return annotation.
     data: Any = None

@@ -21,6 +21,7 @@ from django.db.models.query_utils import DeferredAttribute
 from django.db.models.sql.compiler import SQLCompiler
 
 from .states import JobStatus
+from .utils.decimals import own_arithmetic
 from .utils.parsing.tenants import HashedTenant, plain_tenant, tenant_id_with_key
 
 if TYPE_CHECKING:
@@ -122,7 +123,10 @@ class IntervalField(IntervalBase):
 
     def from_db_value(self, value: Any, *args: Any) -> Any:
         """Convert the seconds. A raw query returns the interval itself."""
-        return timedelta(microseconds=int(value * 10**6)) if isinstance(value, Decimal) else value
+        if not isinstance(value, Decimal):
+            return value
+        with own_arithmetic():
+            return timedelta(microseconds=int(value * 10**6))
 
     def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
         name, _, args, kwargs = super().deconstruct()

@@ -1,6 +1,8 @@
 """Retry, Snooze and Cancel: exceptions that a handler raises to choose its outcome.
 
-They are control flow, not errors, so they do not derive from ``PgJobsError``.
+They are control flow, so ``except Exception`` doesn't catch them. Where one can't decide the
+outcome of a job, it is an error after all, and ``as_error`` makes it an ``Exception``: in a view,
+in a Celery task, and as the final failure of a step.
 """
 
 from __future__ import annotations
@@ -9,15 +11,39 @@ import logging
 from contextlib import suppress
 from datetime import timedelta
 from decimal import Decimal
-from typing import Any, Final, cast
+from functools import cache
+from typing import Any, Final, Self, cast
+
+from django.urls import get_urlconf
 
 from .conf import LONGEST_DURATION
+from .utils.job_variable import job_variable
 from .utils.parsing import Duration, from_numpy, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs")
 
 
-class Retry(Exception):
+class ChosenOutcome(BaseException):
+    """The base class of the exceptions with which a handler chooses its outcome."""
+
+    def __new__(cls, *args: Any, **kwargs: Any) -> Self:
+        """Make it an error during a request, so that Django answers with its error page."""
+        outcome = super().__new__(cls, *args)
+        # Django sets the URLconf for each request.
+        if job_variable.get() is None and get_urlconf() is not None:
+            as_error(outcome)
+        return outcome
+
+
+class OutcomeAsError(Exception):
+    """The second base class of an outcome that ``as_error`` has changed."""
+
+
+#: What the project's code raises to fail, or to choose an outcome.
+ERRORS_AND_OUTCOMES: Final = (Exception, ChosenOutcome)
+
+
+class Retry(ChosenOutcome):
     """Fail this attempt and retry after ``delay`` or the job's backoff.
 
     The attempt counts toward ``max_attempts``. If it was the last one, the job is dead.
@@ -51,7 +77,7 @@ def _warn_if_duration(reason: Duration) -> None:
         )
 
 
-class Snooze(Exception):
+class Snooze(ChosenOutcome):
     """Run the job again after ``delay`` (at most 36,525 days), without counting the attempt."""
 
     def __init__(self, delay: Duration) -> None:
@@ -70,7 +96,7 @@ class Postponed(Snooze):
         self.__cause__ = error
 
 
-class Cancel(Exception):
+class Cancel(ChosenOutcome):
     """Cancel the job, with ``reason`` as the attempt's error message. It does not run again."""
 
     def __init__(self, reason: str = "") -> None:
@@ -96,7 +122,50 @@ class Suspended(BaseException):
 _OUTCOME_CLASSES: Final = (Retry, Snooze, Cancel)
 
 
-def returned_outcome(result: Any) -> Exception | None:
+def as_error(error: BaseException) -> BaseException:
+    """Let ``except Exception`` catch an outcome, or a group with outcomes, and return it."""
+    if isinstance(error, Exception):
+        return error
+    if isinstance(error, BaseExceptionGroup):
+        return error.derive([as_error(member) for member in error.exceptions])
+    if isinstance(error, ChosenOutcome):
+        error.__class__ = _error_class_for(cast(Any, type(error)))
+    return error
+
+
+@cache
+def _error_class_for(kind: Any) -> Any:
+    """Return a subclass that is an ``Exception``. It is shown, stored and pickled as ``kind``."""
+    body = {
+        "__module__": kind.__module__,
+        "__qualname__": kind.__qualname__,
+        "__slots__": (),
+        "__reduce__": lambda error: (kind, *kind.__reduce__(error)[1:]),
+    }
+    return type(kind.__name__, (kind, OutcomeAsError), body)
+
+
+def is_error_or_outcome(error: object) -> bool:
+    """Return whether this isn't an interruption, such as a suspension, nor a group with one."""
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(is_error_or_outcome, error.exceptions))
+    return isinstance(error, ERRORS_AND_OUTCOMES)
+
+
+def without_group(error: BaseException) -> BaseException:
+    """Return the outcome that a task group has wrapped, if all members agree, or else ``error``.
+
+    Of several delays, the longest counts.
+    """
+    if not isinstance(error, BaseExceptionGroup):
+        return error
+    members = [without_group(member) for member in error.exceptions]
+    if any(all(isinstance(member, kind) for member in members) for kind in _OUTCOME_CLASSES):
+        return max(members, key=lambda member: getattr(member, "delay", None) or timedelta(0))
+    return error
+
+
+def returned_outcome(result: Any) -> BaseException | None:
     """Return the exception to raise if ``result`` is a Retry, Snooze or Cancel, or their class."""
     # Not isinstance(), which would evaluate a lazy object.
     if issubclass(type(result), type) and issubclass(result, _OUTCOME_CLASSES):
@@ -105,7 +174,7 @@ def returned_outcome(result: Any) -> Exception | None:
         except TypeError as error:
             # As for "raise Snooze", which lacks its delay.
             return error
-    return cast(Exception, result) if issubclass(type(result), _OUTCOME_CLASSES) else None
+    return cast(BaseException, result) if issubclass(type(result), _OUTCOME_CLASSES) else None
 
 
 def raise_if_outcome(result: Any) -> None:

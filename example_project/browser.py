@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from http.cookiejar import CookieJar
 from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, Request, build_opener
@@ -37,6 +38,11 @@ class Browser:
         body = urlencode({**fields, "csrfmiddlewaretoken": token}).encode()
         with self._opener.open(self._site + path, body, timeout=30) as response:
             return str(response.url)
+
+    def fill_in(self, path: str, fields: dict[str, str]) -> str:
+        """Like ``post``, but open the form first, and send its hidden fields too."""
+        hidden = re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', self.get(path))
+        return self.post(path, dict(hidden) | fields)
 
     def upload(self, path: str, name: str, text: str) -> str:
         """Submit a form with one file and return the final URL after redirects.

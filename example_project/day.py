@@ -10,6 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from random import Random
 from typing import Final
+from uuid import uuid4
 
 from django.conf import settings
 from django.db import connection
@@ -86,7 +87,7 @@ class Day:
             address["email"] = f"customer-{number}@{FULL}"
         merchant = Merchant.objects.get(slug=lines[0]["merchant"])
         basket = {merchant.products.get(sku=line["sku"]): int(line["quantity"]) for line in lines}
-        return check_out(merchant, address, basket)
+        return check_out(merchant, address, basket, key=uuid4())
 
 
 def _read_baskets(path: Path) -> list[list[dict[str, str]]]:

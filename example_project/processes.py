@@ -17,7 +17,7 @@ from typing import Final
 from urllib.error import URLError
 from urllib.request import urlopen
 
-from tools.machine import LOOPBACK, free_port, is_free
+from tools.machine import LOOPBACK, free_port
 
 MANAGE: Final = Path(__file__).parent / "manage.py"
 
@@ -59,17 +59,16 @@ def stop(process: subprocess.Popen[bytes]) -> int:
 
 
 @contextmanager
-def website(log: Path | None = None, *, port: int | None = None) -> Iterator[str]:
+def website(log: Path | None = None) -> Iterator[str]:
     """Run the shop's web server in a child process, and yield its URL once it responds.
 
     Args:
         log: a file for its output. Defaults to the terminal.
-        port: the preferred port. If it is in use or None, any free port is used.
 
     Raises:
         ChildProcessError: it did not start.
     """
-    port = port if port and is_free(port) else free_port()
+    port = free_port()
     url = f"http://{LOOPBACK}:{port}"
     with command("runserver", "--noreload", f"{LOOPBACK}:{port}", log=log) as process:
         wait_until(lambda: _responds(url, process), "the web server to respond", seconds=30)

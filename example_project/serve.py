@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from subprocess import Popen
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import django
 from django.core.management import call_command
@@ -27,9 +27,6 @@ from .processes import command, stop_on_terminate, use, wait_until, website
 
 if TYPE_CHECKING:
     from .day import Day
-
-#: The website's port, if it is free.
-PORT: Final = 8000
 
 
 def main() -> int:
@@ -66,7 +63,7 @@ def _serve(catcher: MailCatcher) -> None:
         worker = started.enter_context(command("pgjobs_worker", log=logs / "worker.log"))
         _wait_for_start(worker)
         day.start()
-        site = started.enter_context(website(logs / "website.log", port=PORT))
+        site = started.enter_context(website(logs / "website.log"))
         print(f"\n  The shop    {site}/")
         print(f"  The admin   {site}/admin/   user admin, password {password}")
         print(f"  Its logs    {logs}/   including the email sent to customers")

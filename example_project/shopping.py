@@ -43,4 +43,4 @@ def _place(browser: Browser, lines: list[dict[str, str]]) -> str:
         "country": first["country"],
         **{f"sku-{line['sku']}": line["quantity"] for line in lines},
     }
-    return browser.post(f"/merchants/{first['merchant']}/", fields)
+    return browser.fill_in(f"/merchants/{first['merchant']}/", fields)

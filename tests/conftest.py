@@ -1,8 +1,9 @@
-"""Load each module of ``fixtures/`` as a plugin, and keep garbage collection cheap."""
+"""Load each module of ``fixtures/`` as a plugin, and prepare the process for the tests."""
 
 from __future__ import annotations
 
 import gc
+import signal
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -14,6 +15,12 @@ pytest_plugins = [
     # `make test` doesn't install Playwright.
     if path.stem != "browser" or find_spec("playwright")
 ]
+
+
+def pytest_configure() -> None:
+    """Let the tests' processes get Ctrl-C. A shell's background job ignores it, as would they."""
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_sessionstart() -> None:

@@ -8,7 +8,6 @@ import pickle
 import pytest
 
 from django_pgjobs import exceptions, outcomes
-from django_pgjobs.exceptions import PgJobsError
 
 CLASSES = [
     value
@@ -39,9 +38,9 @@ def test_the_drawing_shows_every_class_under_a_base_of_it():
 
 
 @pytest.mark.parametrize("kind", [outcomes.Retry, outcomes.Snooze, outcomes.Cancel])
-def test_an_outcome_is_not_a_pgjobs_error(kind):
-    assert issubclass(kind, Exception)
-    assert not issubclass(kind, PgJobsError)
+def test_an_outcome_is_no_error(kind):
+    assert issubclass(kind, BaseException)
+    assert not issubclass(kind, Exception)
 
 
 @pytest.mark.parametrize(

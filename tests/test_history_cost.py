@@ -134,14 +134,15 @@ def enqueue_paths(jobs, parents):
         {"delay": timedelta(milliseconds=1)},
         {"at": datetime.now(UTC)},
         {"group": "a"},
-        {"idempotency_key": "a"},
-        {"idempotency_key": "b", "replace": True, "if_started": "skip"},
-        {"idempotency_key": "c", "replace": True, "if_missing": "skip"},
-        {"idempotency_key": "d", "replace": True},
+        {"unique_key": "a"},
+        {"unique_key": "b", "replace": True, "if_started": "skip"},
+        {"unique_key": "c", "replace": True, "if_missing": "skip"},
+        {"unique_key": "d", "replace": True},
     ]
     options += [{name: parents} for name in ("after", "after_ended", "after_failed")]
     options.append({"after": parents[0]})
-    covered = {"batch"}.union(*options)
+    # An idempotency key is the unique key of a job with unique_for.
+    covered = {"batch", "idempotency_key"}.union(*options)
     assert covered == {field.name for field in dataclasses.fields(EnqueueOptions)}
 
     def twice(job):

@@ -11,6 +11,7 @@ from django.db import OperationalError, connections, router
 
 from django_pgjobs.store import replicas
 from django_pgjobs.testing import run_jobs
+from tests.chaos.proxy import Proxy
 from tests.routers import ReadsFromReplica
 from tools.machine import free_port
 from tools.postgres import PostgresServer
@@ -27,7 +28,7 @@ def add_alias(tables, django_db_blocker):
     with ExitStack() as stack:
         # Django blocks aliases that a test has not requested, and none can request these.
         stack.enter_context(django_db_blocker.unblock())
-        stack.callback(replicas._ask_servers.cache_clear)
+        stack.callback(replicas._verdicts.clear)
 
         def add(alias, **changes):
             connections.settings[alias] = connections["default"].settings_dict | changes
@@ -77,6 +78,20 @@ def test_only_an_alias_of_the_same_tables_is_replaced(add_alias, route, changes,
     assert router.db_for_read(Group) == "replica"
 
 
+@pytest.mark.parametrize(("lasts", "alias"), [(0, "default"), (3600, "replica")])
+def test_a_doubt_is_logged_once_and_expires(
+    add_alias, route, monkeypatch, caplog, *, lasts, alias
+):
+    monkeypatch.setattr(replicas, "DOUBT_LASTS", lasts)
+    add_alias("replica", OPTIONS={"assume_role": "pg_read_all_data"})
+    assert [route(), route()] == ["replica"] * 2
+
+    connections["replica"].settings_dict["OPTIONS"] = {}
+
+    assert route() == alias
+    assert caplog.text.count("['TEST']['MIRROR']") == 1
+
+
 def test_the_servers_can_be_asked_from_the_event_loop(add_alias, declare, settings):
     @declare
     async def choose():
@@ -121,5 +136,26 @@ def test_a_standby_is_replaced_even_once_it_is_down_but_not_a_clone(add_alias, r
 
             standby.start()
             standby.promote()
-            replicas._ask_servers.cache_clear()
+            replicas._verdicts.clear()
             assert route() == "replica"
+
+
+@pytest.mark.exhaustive
+def test_a_readers_standby_is_recognized_after_a_failover_and_without_an_identifier(
+    add_alias, route, settings, monkeypatch
+):
+    monkeypatch.setattr(replicas, "DOUBT_LASTS", 0)
+    settings.DATABASE_ROUTERS = [WritesToPrimary()]
+    with PostgresServer.ephemeral(settings={"fsync": False}) as primary:
+        with psycopg.connect(primary.url(), autocommit=True) as connection:
+            connection.execute("CREATE ROLE reader LOGIN PASSWORD 'reader'")
+            connection.execute("REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC")
+        add_alias("primary", **address_of(primary))
+        with primary.standby() as standby, Proxy(primary.port) as endpoint:
+            login = {"PORT": endpoint.port, "USER": "reader", "PASSWORD": "reader"}
+            add_alias("replica", **address_of(primary) | login)
+            assert route() == "replica"
+
+            endpoint.redirect(standby.port)
+
+            assert route() == "primary"

@@ -201,7 +201,7 @@ def test_the_check_finds_a_wrong_name_without_importing_commands(monkeypatch):
 def test_the_check_warns_about_what_only_a_shell_understands(line, found):
     schedule_command(f"check {line}", "computed && $(safe)", cron="@daily")
 
-    warnings = [one for one in run_checks() if one.id == "pgjobs.W032"]
+    warnings = [one for one in run_checks() if one.id == "pgjobs.E032"]
 
     assert [repr(found) in one.msg for one in warnings] == ([True] if found else [])
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.conf import get_settings
-from tests.fixtures.selection import is_in_part, parse_part
+from tests.fixtures.selection import choose_part, parse_part
 from tests.fixtures.timing import seconds_by_folder
 from tests.tiers import sample, tier_of
 
@@ -37,15 +37,14 @@ def test_a_sample_leaves_all_but_the_first_case_to_the_exhaustive_tier():
     assert [case.marks[-1].name for case in others] == ["exhaustive"] * 2
 
 
-def test_each_file_is_whole_in_exactly_one_part():
-    parts = [parse_part(f"{number}/6") for number in range(1, 7)]
-    used = set()
-    for file in (f"tests/test_{number}.py" for number in range(60)):
-        (part,) = (part for part in parts if is_in_part(f"{file}::test_a", part))
-        assert is_in_part(f"{file}::test_b[1]", part)
-        used.add(part)
+def test_each_test_is_in_exactly_one_part_and_a_tests_cases_are_spread():
+    ids = [f"tests/test_{file}.py::test_a[{case}]" for file in "ab" for case in range(12)]
 
-    assert used == set(parts)
+    parts = [choose_part(reversed(ids), parse_part(f"{number}/6")) for number in range(1, 7)]
+
+    assert sorted(test_id for part in parts for test_id in part) == sorted(ids)
+    assert [sum("test_a.py" in test_id for test_id in part) for part in parts] == [2] * 6
+    assert choose_part(ids, (1, 6)) == parts[0]
 
 
 @pytest.mark.parametrize("text", ["0/6", "7/6", "2", "two/6"])

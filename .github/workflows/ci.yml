@@ -25,8 +25,8 @@ jobs:
         # The parts of .ci/run.
         part: >-
           ${{ fromJSON(github.event_name == 'schedule' &&
-          '["exhaustive 1", "exhaustive 2", "exhaustive 3", "exhaustive 4", "exhaustive 5", "exhaustive 6", "versions", "django-main"]' ||
-          '["tests", "thorough", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py314t-core"]') }}
+          '["exhaustive 1/6", "exhaustive 2/6", "exhaustive 3/6", "exhaustive 4/6", "exhaustive 5/6", "exhaustive 6/6", "versions", "django-main"]' ||
+          '["tests", "thorough", "sample", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py314t-core"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:

@@ -40,6 +40,7 @@ jobs:
           - integration anymail-suite
           - integration tour
           - integration other-queues
+          - integration task-packages
           - integration s3
           - integration datadog
           - integration prerelease

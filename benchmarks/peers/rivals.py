@@ -113,6 +113,11 @@ RIVALS: Final = {
     "django-tasks-db": _Rival(
         TASKS_DB.requirements, "django db_worker", [_Workers(copies=_CORES)]
     ),
+    "django-ox": _Rival(
+        ("django-ox", "django>=6", _DRIVER),
+        "django ox_worker",
+        _with_threads(f"--processes {_CORES} --concurrency"),
+    ),
 }
 
 

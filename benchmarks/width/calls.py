@@ -79,6 +79,18 @@ def send_mail(lines: int) -> None:
     mail.send_mail("Your order", body, "shop@example.com", ["ann@example.com"])
 
 
+def _enqueue_tasks(size: int) -> None:
+    from django_pgjobs import backend  # noqa: PLC0415
+
+    # An older revision has no bulk enqueue.
+    calls = [(number,) for number in range(size)]
+    if hasattr(backend, "enqueue_tasks"):
+        backend.enqueue_tasks(jobs.task, calls)
+    else:
+        for call in calls:
+            jobs.task.enqueue(*call)
+
+
 def _send_mass_mail(size: int) -> None:
     message = "Our news", "It's spring.", "shop@example.com", ["ann@example.com"]
     mail.send_mass_mail([message] * size)
@@ -180,6 +192,10 @@ CALLS: Final[Mapping[str, Row]] = {
     "typed arguments": _enqueue_list(jobs.typed, jobs.make_lines),
     "encrypted arguments": _enqueue_list(jobs.encrypted, jobs.make_dicts),
     "django.tasks": _enqueue_list(jobs.task, jobs.make_dicts),
+    "django.tasks in bulk": Row(lambda size: partial(_enqueue_tasks, size), (500, 10_000)),
+    "jobs in bulk, to compare with django.tasks": Row(
+        lambda size: lambda: enqueue_many(_prepare(size)), (500, 10_000)
+    ),
     "django.tasks result": Row(
         lambda _: partial(jobs.task.get_result, jobs.task.enqueue(0).id), times=10
     ),

@@ -124,13 +124,19 @@ def options_from_using(task: Task) -> dict[str, Any]:
     # from whichever copy of the task a process saw first, so always set these options.
     is_routed = task.backend != declared.backend
     options: dict[str, Any] = {}
-    if is_routed or task.queue_name != declared.queue_name:
+    if is_routed or is_chosen(task, "queue_name"):
         options["queue"] = task.queue_name
-    if is_routed or task.priority != declared.priority:
+    if is_routed or is_chosen(task, "priority"):
         options["priority"] = int(task.priority)
     if task.run_after is not None:
         options["at"] = task.run_after
     return options
+
+
+def is_chosen(task: Task, attribute: str) -> bool:
+    """Return whether ``using`` has set an attribute. Only our own class of tasks records that."""
+    is_changed = getattr(task, attribute) != getattr(_as_declared(task), attribute)
+    return bool(is_changed) or attribute in getattr(task, "_chosen", ())
 
 
 def _as_declared(task: Task) -> Task:

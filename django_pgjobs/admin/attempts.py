@@ -8,14 +8,14 @@ from typing import Any, ClassVar
 from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
-from django.urls import reverse
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from ..models import ActiveJob, CompletedJob, JobAttempt
+from ..models import JobAttempt
 from ..operations.access.tenants import tenant_scope
 from ..utils.translation import gettext_lazy as _
 from .common.base import ReadOnlyAdmin
+from .common.links import admin_url, is_on_site
 from .lazy import views
 
 
@@ -28,7 +28,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     """
 
     list_display = (
-        "job_link",
+        "job_id",
         "job_name",
         "attempt",
         "outcome",
@@ -55,9 +55,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     def get_changelist(self, request: HttpRequest, **kwargs: Any) -> Any:
         return views.changelists.AttemptChangeList
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Show the list, with a link to the error groups."""
         links = [(f"admin:{self._url_prefix}_errors", _("Error groups"))]
         return super().changelist_view(request, {"links": links} | (extra_context or {}))
@@ -74,13 +72,18 @@ class JobAttemptAdmin(ReadOnlyAdmin):
             return queryset.none(), False
 
     def get_list_display(self, request: HttpRequest) -> Any:
-        """Link to jobs only if the user may view them, and hide workers from tenant users."""
-        pages = [self.admin_site._registry.get(model) for model in (ActiveJob, CompletedJob)]
-        visible = [page for page in pages if page and page.has_view_permission(request)]
+        """Link to the jobs, and hide workers from users who are limited to some tenants."""
         is_limited = tenant_scope(request.user) is not None
         others = [name for name in self.list_display[1:] if name != "worker_id" or not is_limited]
-        id_column = _job_link(self.admin_site.name, visible[0].model) if visible else "job_id"
-        return (id_column, *others)
+        # Either table's page finds the job. The layout unlinks it if the user may view neither.
+        model = "activejob" if is_on_site(request, "activejob") else "completedjob"
+
+        @admin.display(description=_("job id"))
+        def link(attempt: JobAttempt) -> SafeString:
+            url = admin_url(request, model, "change", attempt.job_id)
+            return format_html('<a href="{}">{}</a>', url, attempt.job_id)
+
+        return (link, *others)
 
     @admin.display(description=_("started at"))
     def started(self, attempt: JobAttempt) -> str:
@@ -94,20 +97,3 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         if length < timedelta(minutes=1):
             return _("%(seconds).3f s") % {"seconds": length.total_seconds()}
         return str(length - timedelta(microseconds=length.microseconds))
-
-    @admin.display(description=_("job id"))
-    def job_link(self, attempt: JobAttempt) -> str:
-        """Return the job id. ``get_list_display`` replaces this column with a link."""
-        return str(attempt.job_id)
-
-
-def _job_link(site: str, model: type[models.Model]) -> Any:
-    @admin.display(description=_("job id"))
-    def link(attempt: JobAttempt) -> SafeString:
-        # Either model's page finds the job, whichever table it's in.
-        name = f"{site}:django_pgjobs_{model._meta.model_name}_change"
-        return format_html(
-            '<a href="{}">{}</a>', reverse(name, args=[attempt.job_id]), attempt.job_id
-        )
-
-    return link

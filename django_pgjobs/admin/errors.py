@@ -11,13 +11,13 @@ from django.contrib import messages
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils import timezone
 from django.utils.text import Truncator
 
 from ..conf import get_settings
 from ..definitions.registry import registry
 from ..monitoring.durations import time_since
 from ..monitoring.errors import is_muted
-from ..monitoring.status.health import DEAD_WITHIN
 from ..operations.access.actors import has_permission
 from ..operations.access.tenants import tenant_scope
 from ..operations.actions import REDRIVE_JOB
@@ -25,7 +25,6 @@ from ..operations.actions.mutes import MUTE_ERROR, mute, unmute
 from ..shards import on_shard
 from ..store.monitoring.errors import ErrorGroup, list_muted_errors, read_error_groups
 from ..utils.translation import gettext as _
-from ..utils.translation import gettext_lazy
 from .common.base import ExtraPagesAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url
@@ -33,9 +32,6 @@ from .common.markup import error_location, short_class_name
 from .common.pagers import Paged, Pager
 from .common.timeouts import cached_with_timeout
 from .jobs.filters import PERIODS
-
-#: The periods that the user can choose from.
-_PERIODS: Final = PERIODS | {"month": (timedelta(days=30), gettext_lazy("Last 30 days"))}
 
 _GROUPS_AT_MOST: Final = 100
 _LONGEST_MESSAGE: Final = 100
@@ -72,16 +68,14 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
     Raises:
         PermissionDenied: The user may not view attempts.
     """
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     if not all(map(is_storable, [*request.GET.values(), *request.POST.values()])):
         raise BadRequest("Null characters are not allowed.")
     if request.method == "POST":
         with on_shard(None):
             page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())
-    chosen = request.GET.get("period", "day")
-    period, _title = _PERIODS.get(chosen, _PERIODS["day"])
+    chosen = next((name for name in PERIODS if name == request.GET.get("period")), "day")
     job = request.GET.get("job") or None
     return page.render(
         request,
@@ -89,7 +83,7 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
         title=_("Error groups"),
         crumb=_("Errors"),
         parents=(),
-        rows=_read_page(request, period, job),
+        rows=_read_page(request, chosen, job),
         periods=[
             # Its URL, its title, and whether it is the current one.
             (
@@ -97,7 +91,7 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
                 title,
                 name == chosen,
             )
-            for name, (_, title) in _PERIODS.items()
+            for name, (_, title) in PERIODS.items()
         ],
         period=chosen,
         job=job,
@@ -106,10 +100,10 @@ def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpRespon
     )
 
 
-def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Paged[ErrorRow] | None:
+def _read_page(request: HttpRequest, period: str, job: str | None) -> Paged[ErrorRow] | None:
     """Return a page of the groups by frequency. On each page, those with dead jobs come first."""
     pager = Pager(request, _GROUPS_AT_MOST)
-    rows = read_errors(request, within=period, job=job, limit=pager.limit, skipped=pager.skipped)
+    rows = read_errors(request, job, period, limit=pager.limit, skipped=pager.skipped)
     if rows is None:
         return None
     page = pager.cut(sorted(rows, key=lambda row: (-row.group.count, row.group.fingerprint)))
@@ -117,9 +111,12 @@ def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Page
     return page
 
 
-def read_errors(request: HttpRequest, job: str | None, **options: Any) -> list[ErrorRow] | None:
-    """Return the error groups for the ``read_error_groups`` options, or None on a timeout."""
+def read_errors(
+    request: HttpRequest, job: str | None, period: str, **options: Any
+) -> list[ErrorRow] | None:
+    """Return the error groups with the jobs that died in ``period``, or None on a timeout."""
     settings = get_settings()
+    options = dict.fromkeys(("within", "dead_for"), PERIODS[period][0]) | options
     options["job_names"] = None if job is None else registry.stored_names(job)
     options["tenants"] = tenant_scope(request.user)
 
@@ -132,7 +129,7 @@ def read_errors(request: HttpRequest, job: str | None, **options: Any) -> list[E
     if result is None:
         return None
     groups, muted = result
-    return list(_error_rows(groups, muted, request, options.get("first_within")))
+    return list(_error_rows(groups, muted, request, period, options.get("first_within")))
 
 
 def read_recent_errors(request: HttpRequest, job: str | None = None) -> list[ErrorRow] | None:
@@ -140,20 +137,21 @@ def read_recent_errors(request: HttpRequest, job: str | None = None) -> list[Err
     # Look back only a week for whether an error is new. Planning all partitions would be slow.
     hour = timedelta(hours=1)
     week = timedelta(days=7)
-    return read_errors(
-        request, within=hour, dead_for=DEAD_WITHIN, first_within=week, job=job, bars=60, limit=5
-    )
+    return read_errors(request, job, "day", within=hour, first_within=week, bars=60, limit=5)
 
 
 def _error_rows(
     groups: Iterable[ErrorGroup],
     muted: dict[str, int],
     request: HttpRequest,
+    period: str,
     first_within: timedelta | None,
 ) -> Iterator[ErrorRow]:
     release = get_settings().current_release
     shows_messages = may_see_payloads(request)
+    since = (timezone.now() - PERIODS[period][0]).isoformat()
     for group in groups:
+        dead: dict[str, Any] = {"status": "dead", "fingerprint": group.fingerprint}
         # ``first_within`` is how far back the query looked for the error's first occurrence. If it
         # found that in the earlier half of that time, the error may be older still.
         is_first = first_within is None or time_since(group.first_seen) < first_within / 2
@@ -165,11 +163,13 @@ def _error_rows(
             is_muted=is_muted(group.fingerprint, group.dead, muted),
             chart=sparkline((), group.trend),
             jobs=admin_url(
-                request, "activejob", status="dead", q=f"fingerprint:{group.fingerprint}"
+                request,
+                "activejob",
+                status="dead",
+                q=f"fingerprint:{group.fingerprint}",
+                since=period,
             ),
-            redrive=admin_url(
-                request, "completedjob", "redrive", status="dead", fingerprint=group.fingerprint
-            ),
+            redrive=admin_url(request, "completedjob", "redrive", **dead, since=since),
         )
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from django.contrib import admin
-from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse
 
 from ..conf import get_connection
@@ -22,12 +21,9 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
 
     django_pages = ("changelist",)
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> HttpResponse:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> HttpResponse:
         """Show the findings and the list of checks."""
-        if not self.has_view_permission(request):
-            raise PermissionDenied
+        self.require_view(request)
         connection = get_connection()
         writes = views.disruptions.check_writes(connection)
         # While writes are refused, the stored checks are outdated, and a standby can't read them.

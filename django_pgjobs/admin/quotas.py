@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any, ClassVar, Final
 
 from django import forms
@@ -12,15 +11,12 @@ from django.http import HttpRequest, HttpResponse
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
-from ..operations.tenant_names import replace_hashed_ids
 from ..utils.translation import gettext as _
-from .common.base import ConfigAdmin
 from .lazy import views
+from .tenants import TenantSettingsAdmin
 
+_SCOPE: Final = ("tenant_id", "queue_name", "below_priority")
 _NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
-
-#: The attribute in which each quota on the list page keeps its label.
-_LABEL: Final = "_pgjobs_label"
 
 
 class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -28,7 +24,7 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
 
     class Meta:
         model = Quota
-        fields: ClassVar[Any] = ("tenant_id", "queue_name", "below_priority", *_NUMBERS)
+        fields: ClassVar[Any] = (*_SCOPE, *_NUMBERS)
         widgets: ClassVar[Any] = {"queue_name": forms.TextInput}
 
     def clean_queue_name(self) -> str:
@@ -38,7 +34,7 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
         return name
 
     def clean(self) -> Any:
-        """Require at least one maximum, and reject negative ones."""
+        """Require at least one maximum, and reject negative ones and a second quota."""
         values = super().clean() or {}
         numbers = {name: values.get(name) for name in _NUMBERS}
         for name, number in numbers.items():
@@ -46,11 +42,15 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
                 self.add_error(name, _("Enter 0 or a positive number."))
         if not self.errors and set(numbers.values()) == {None}:
             raise forms.ValidationError(_("Enter at least one of the three maximums."))
+        same = Quota.objects.filter(**{name: values.get(name) for name in _SCOPE})
+        is_new = self.instance.pk is None or set(_SCOPE).intersection(self.changed_data)
+        if is_new and not self.errors and same.exists():
+            raise forms.ValidationError(_("These jobs already have a quota. Change that one."))
         return values
 
 
 @admin.register(Quota)
-class QuotaAdmin(ConfigAdmin):
+class QuotaAdmin(TenantSettingsAdmin):
     """Quotas, with the job counts that the maintenance process last recorded."""
 
     form = QuotaForm
@@ -66,26 +66,10 @@ class QuotaAdmin(ConfigAdmin):
     )
     ordering = ("tenant_id", "queue_name", "id")
 
-    @admin.display(description=Quota._meta.verbose_name)
-    def subject(self, quota: Quota) -> str:
-        """Return what the quota applies to."""
-        return str(getattr(quota, _LABEL, quota))
-
-    def get_list_display(self, request: HttpRequest) -> Any:
-        """Show ``subject`` in place of ``__str__``."""
-        # ``list_display`` itself keeps ``__str__``, because subclasses may refer to it.
-        return _with_subject(super().get_list_display(request))
-
-    def get_list_display_links(self, request: HttpRequest, list_display: Any) -> Any:
-        links = super().get_list_display_links(request, list_display)
-        return links and _with_subject(links)
-
     def get_changelist_instance(self, request: HttpRequest) -> Any:
         """Label the tenants of the page's rows, with one query for all of them."""
         changelist = super().get_changelist_instance(request)
-        names = views.tenancy.visible_tenant_labels(request, map(str, changelist.result_list))
-        for quota in changelist.result_list:
-            setattr(quota, _LABEL, replace_hashed_ids(str(quota), names))
+        views.tenancy.name_tenants(request, changelist.result_list)
         return changelist
 
     def render_change_form(
@@ -93,7 +77,7 @@ class QuotaAdmin(ConfigAdmin):
     ) -> HttpResponse:
         """Show the tenant's name or key in the title."""
         if quota := context.get("original"):
-            context["subtitle"] = views.tenancy.label_tenants(request, str(quota))
+            context["subtitle"] = str(self.with_tenant_name(request, quota))
         return super().render_change_form(request, context, *args, **kwargs)
 
     def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
@@ -102,7 +86,3 @@ class QuotaAdmin(ConfigAdmin):
             text = _('Quotas are not enforced because PGJOBS["QUOTAS"] is off.')
             self.message_user(request, text, messages.WARNING)
         return super().changelist_view(request, extra_context)
-
-
-def _with_subject(columns: Iterable[Any]) -> list[Any]:
-    return ["subject" if column == "__str__" else column for column in columns]

@@ -7,10 +7,9 @@ from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
 from django import forms
-from django.contrib import messages
 from django.contrib.admin.utils import flatten_fieldsets
 from django.core.exceptions import PermissionDenied
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 
 from ..exceptions import OperationError
 from ..models import TenantConfig
@@ -31,7 +30,8 @@ from .common.fields import IntegerField
 from .common.links import parse_url_id
 from .common.tabs import tenant_url
 from .common.tenancy import is_being_moved
-from .confirmations.base import Confirmation, Prompt
+from .confirmations.base import Prompt, SettingConfirmation, describe_pause
+from .confirmations.bulk_forms import BulkForm
 from .job_names.actions import PauseJobForm
 
 #: How long an offboarding waits for running jobs to stop.
@@ -59,12 +59,6 @@ class CapForm(forms.Form):
     reason = reason_field(required=False)
 
 
-class EraseForm(forms.Form):
-    """Asks for a required reason."""
-
-    reason = reason_field(required=True)
-
-
 class OffboardForm(forms.Form):
     """Asks whether failure hooks run, and for a required reason."""
 
@@ -74,7 +68,7 @@ class OffboardForm(forms.Form):
     reason = reason_field(required=True)
 
 
-class TenantConfirmation(Confirmation[Tenant]):
+class TenantConfirmation(SettingConfirmation[Tenant]):
     """Confirms an action on the tenant in ``?tenant=``."""
 
     def may_change(
@@ -107,30 +101,14 @@ class TenantConfirmation(Confirmation[Tenant]):
     ) -> dict[str, Any]:
         with on_shard(None):
             prompt = self.prompt(request, subject)
-        return prompt._asdict() | {
-            "title": prompt.title % {"tenant": subject.label},
-            "back": tenant_url(request, subject.id),
-        }
+        return prompt._asdict() | {"title": prompt.title % {"tenant": subject.label}}
 
-    def perform(
-        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
-    ) -> HttpResponse | None:
-        try:
-            with on_shard(None):
-                is_done, text = self.run(request, subject, form.cleaned_data)
-        except OperationError as error:
-            form.add_error(None, str(error))
-            return None
-        page.message_user(request, text, messages.SUCCESS if is_done else messages.WARNING)
-        return HttpResponseRedirect(tenant_url(request, subject.id))
+    def back(self, request: HttpRequest, tenant: Tenant) -> str:
+        return tenant_url(request, tenant.id)
 
     @abstractmethod
     def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
         """Return the page's texts. The title has the placeholder ``tenant``."""
-
-    @abstractmethod
-    def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
-        """Run the operation. Return whether it did what was asked, and a message."""
 
 
 def _may_edit_cap(
@@ -150,12 +128,13 @@ def _may_edit_cap(
 class _Pause(TenantConfirmation):
     def prompt(self, request: HttpRequest, tenant: Tenant) -> Prompt:
         effect = _("Its running jobs continue, and the others wait, in every queue.")
-        return Prompt(_("Pause tenant %(tenant)s?"), [effect], _("Pause tenant"))
+        pause = describe_pause(tenant.config if tenant.config.is_paused else None)
+        return Prompt(_("Pause tenant %(tenant)s?"), [pause or effect], _("Pause tenant"))
 
     def run(self, request: HttpRequest, tenant: Tenant, data: dict[str, Any]) -> tuple[bool, str]:
         if tenant_caps.pause_tenant(request.user, tenant.id, **data):
             return True, describe_cap(tenant.label, 0)
-        return False, _("Tenant %(tenant)s is already paused.") % {"tenant": tenant.label}
+        return False, describe_pause(tenant.config, is_refused=True)
 
 
 class _Resume(TenantConfirmation):
@@ -280,7 +259,7 @@ RESUME: Final = _Resume(permission=CHANGE_TENANT, label=gettext_lazy("Resume…"
 CAP: Final = _Cap(permission=CHANGE_TENANT, label=gettext_lazy("Change cap…"))
 UNCAP: Final = _Uncap(permission=CHANGE_TENANT)
 ERASE: Final = _Erase(
-    permission=ERASE_JOB, label=gettext_lazy("Erase…"), form=EraseForm, is_dangerous=True
+    permission=ERASE_JOB, label=gettext_lazy("Erase…"), form=BulkForm, is_dangerous=True
 )
 OFFBOARD: Final = _Offboard(
     permission=CHANGE_TENANT, label=gettext_lazy("Offboard…"), form=OffboardForm, is_dangerous=True

@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 
@@ -62,8 +61,7 @@ class Section:
 
 def show_tenant(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Show the tenant in ``?tenant=``, whether or not it has settings or jobs."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     tenant = find_tenant_id(request.GET.get("tenant", ""))
     if tenant is None:
         return HttpResponseRedirect(admin_url(request, "tenantconfig"))
@@ -84,12 +82,6 @@ def show_tenant(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
 def tenant_title(request: HttpRequest, tenant: int) -> str:
     """Return the title of a page about one tenant."""
     return _title(tenant, read_tenant_labels([tenant], shows_payloads=may_see_payloads(request)))
-
-
-def tenant_label(request: HttpRequest, tenant: int) -> str:
-    """Return how a sentence names one tenant."""
-    names = read_tenant_labels([tenant], shows_payloads=may_see_payloads(request))
-    return format_tenant(tenant, names)
 
 
 def _title(tenant: int, names: dict[int, str]) -> str:

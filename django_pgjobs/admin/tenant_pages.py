@@ -12,7 +12,6 @@ from functools import partial
 from typing import Any, Final
 
 from django.contrib import messages
-from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
 from ..conf import get_connection, get_settings
@@ -126,8 +125,7 @@ def settings_url(request: HttpRequest, tenant_id: int, has_settings: bool) -> st
 
 def show_matches(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """List the tenants that match ``?q=``, or open the only one. An empty search matches all."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     text = search_text(request)
     after = find_tenant_id(request.GET.get("after", ""))
     lacks_names = bool(text) and get_settings().tenant_names is None

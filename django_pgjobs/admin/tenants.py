@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from copy import copy
 from typing import Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin, messages
+from django.contrib.admin.utils import unquote
 from django.db import transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
@@ -65,8 +67,23 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
             self.fields["max_concurrent_jobs"].help_text = help_text
 
 
+class TenantSettingsAdmin(ConfigAdmin):
+    """An admin for rows that are named after their tenant."""
+
+    def with_tenant_name(self, request: HttpRequest, row: Any) -> Any:
+        """Return a row whose ``str()`` has its tenant's name."""
+        views.tenancy.name_tenants(request, [row])
+        return row
+
+    def response_add(self, request: HttpRequest, obj: Any, *args: Any, **kwargs: Any) -> Any:
+        return super().response_add(request, self.with_tenant_name(request, obj), *args, **kwargs)
+
+    def response_change(self, request: HttpRequest, obj: Any) -> HttpResponse:
+        return super().response_change(request, self.with_tenant_name(request, obj))
+
+
 @admin.register(TenantConfig)
-class TenantConfigAdmin(ConfigAdmin, ListPage):
+class TenantConfigAdmin(TenantSettingsAdmin, ListPage):
     """Tenants that have jobs, and those with settings of their own."""
 
     form = TenantForm
@@ -81,6 +98,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         "uncap": lambda: views.tenant_actions.UNCAP.view,
     }
     ordering = ("tenant_id",)
+    actions = None
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> Any:
         """Lock the key of an existing row: changing it would insert a second row."""
@@ -125,10 +143,25 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
             super().save_model(request, obj, form, change)
         obj.refresh_from_db()
         if obj.is_paused:
-            title = views.tenant_detail.tenant_label(request, obj.pk)
-            self.message_user(
-                request, views.tenant_actions.describe_cap(title, 0), messages.WARNING
-            )
+            text = views.tenant_actions.describe_cap(self.with_tenant_name(request, copy(obj)), 0)
+            self.message_user(request, text, messages.WARNING)
+
+    def delete_view(self, request: HttpRequest, object_id: str, extra_context: Any = None) -> Any:
+        """Call it a deletion of settings, and refuse it if that would end a pause."""
+        with self.lock_if_posted(request, unquote(object_id)):
+            row = self.get_object(request, unquote(object_id))
+            if row and row.is_paused and self.has_delete_permission(request, row):
+                text = _("This tenant's settings hold its pause. To delete them, resume it first.")
+                self.message_user(request, text, messages.ERROR)
+                return HttpResponseRedirect(views.tabs.tenant_url(request, row.pk))
+            name = row and self.with_tenant_name(request, copy(row))
+            context = {"object_name": _("settings of tenant"), "object": name, "model_count": ()}
+            context["deleted_objects"] = [_("Its cap, enqueue limit and share of the workers.")]
+            return super().delete_view(request, object_id, context | (extra_context or {}))
+
+    def response_delete(self, request: HttpRequest, obj_display: str, obj_id: Any) -> HttpResponse:
+        self.message_user(request, _("The tenant's settings were deleted."), messages.SUCCESS)
+        return HttpResponseRedirect(views.tabs.tenant_url(request, int(obj_id)))
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         is_permitted = super().has_change_permission(request, obj)
@@ -138,17 +171,10 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         is_permitted = super().has_delete_permission(request, obj)
         return is_permitted and not views.tenancy.is_being_moved(obj)
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
-        """Show or search the tenants, or redirect to the settings of the one in ``?tenant=``."""
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
+        """Show or search the tenants."""
         if "q" in request.GET and request.method != "POST":
             return views.tenant_pages.show_matches(self, request)
-        if (tenant_id := find_tenant_id(request.GET.get("tenant", "").strip())) is not None:
-            has_settings = self.get_queryset(request).filter(pk=tenant_id).exists()
-            return HttpResponseRedirect(
-                views.tenant_pages.settings_url(request, tenant_id, has_settings)
-            )
         return super().changelist_view(request, extra_context)
 
     def read(self, request: HttpRequest) -> dict[str, Any]:

@@ -7,13 +7,13 @@ from ..monitoring.database import doctor
 from ..monitoring.status import disruptions
 from ..operations import actions
 from ..operations.actions import breakers, limits, queues, schedules, workers
-from ..operations.schedules import schedule_warnings, upcoming
+from ..operations.schedules import schedule_columns, schedule_warnings, upcoming
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
 from . import errors, tenant_actions, tenant_detail, tenant_pages, worker_pages
 from .audit import pages as audit_pages
-from .common import changelists, markup, tags, tenancy, timeouts
+from .common import changelists, markup, tabs, tags, tenancy, timeouts
 from .confirmations import bulk
 from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages
 from .job_names import actions as name_actions
@@ -30,51 +30,3 @@ from .schedules import forms as schedule_forms
 from .schedules import list_page as schedule_list
 from .schedules import waiting_runs
 from .steps import actions as step_actions
-
-__all__ = [
-    "actions",
-    "audit_pages",
-    "batch_pages",
-    "breaker_pages",
-    "breakers",
-    "bulk",
-    "changelists",
-    "database_state",
-    "disruptions",
-    "doctor",
-    "errors",
-    "job_actions",
-    "job_detail",
-    "job_list",
-    "limit_overrides",
-    "limit_pages",
-    "limits",
-    "markup",
-    "monitoring_lists",
-    "name_actions",
-    "name_pages",
-    "overview",
-    "queue_detail",
-    "queue_list",
-    "queue_pauses",
-    "queue_statistics",
-    "queues",
-    "schedule_dates",
-    "schedule_forms",
-    "schedule_list",
-    "schedule_warnings",
-    "schedules",
-    "search",
-    "step_actions",
-    "tables",
-    "tags",
-    "tenancy",
-    "tenant_actions",
-    "tenant_detail",
-    "tenant_pages",
-    "timeouts",
-    "upcoming",
-    "waiting_runs",
-    "worker_pages",
-    "workers",
-]

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from django.contrib import messages
 from django.db import models
+from django.db.models.functions import Now
 from django.http import HttpRequest
 
 from ..conf import get_connection, get_settings
@@ -25,13 +26,7 @@ from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .jobs.lists import LISTS_BY_STATE
 from .jobs.tables import visible_jobs
-from .overview.hosts import (
-    Slots,
-    claiming_workers,
-    find_leader,
-    worker_slots,
-    workers_with_liveness,
-)
+from .overview import hosts
 from .workers import JobWorkerAdmin
 
 _WORKERS_AT_MOST: Final = 100
@@ -39,7 +34,7 @@ _JOBS_AT_MOST: Final = 200
 
 
 def _drain_prompt(worker: JobWorker) -> Prompt:
-    others = claiming_workers().exclude(pk=worker.pk)
+    others = hosts.claiming_workers().exclude(pk=worker.pk)
     unserved = set(worker.queues).difference(*others.values_list("queues", flat=True))
     effect = _(
         "The worker will finish its running jobs and claim no new ones. This takes effect at its "
@@ -58,6 +53,9 @@ def _drain_prompt(worker: JobWorker) -> Prompt:
 
 def _drain(user: User, worker: JobWorker, reason: str) -> str:
     workers.drain_worker(user, worker.pk, reason=reason)
+    with on_shard(worker._state.db):
+        if hosts.workers_with_liveness().filter(pk=worker.pk, is_unresponsive=True).exists():
+            raise OperationError(_("This worker is unresponsive."))
     return _("Worker %(worker)s is draining.") % {"worker": worker_name(worker)}
 
 
@@ -73,7 +71,7 @@ def _recover_prompt(worker: JobWorker) -> Prompt:
     effect %= {"time": duration(get_settings().reaper_interval)}
     return Prompt(
         title=_("Recover the jobs of %(worker)s now?") % {"worker": worker_name(worker)},
-        paragraphs=[effect if find_leader() else _describe_missing_maintenance(), warning],
+        paragraphs=[effect if hosts.find_leader() else _describe_missing_maintenance(), warning],
         button=_("Recover jobs"),
     )
 
@@ -81,14 +79,17 @@ def _recover_prompt(worker: JobWorker) -> Prompt:
 def _recover(user: User, worker: JobWorker, reason: str) -> str:
     expired_ids = workers.run_jobs_of(user, worker.pk, reason=reason)
     with on_shard(worker._state.db):
-        responsive = workers_with_liveness().filter(pk=worker.pk, is_unresponsive=False)
+        responsive = hosts.workers_with_liveness().filter(pk=worker.pk, is_unresponsive=False)
         if not expired_ids and responsive.exists():
             text = _("Worker %(worker)s is responding, so it keeps its jobs.")
             raise OperationError(text % {"worker": worker_name(worker)})
-        # It also holds the jobs whose leases had expired before.
         held = ActiveJob.objects.running().filter(locked_by=worker.pk)
+        if kept := held.filter(lease_expires__gt=Now()).count():
+            text = _("Jobs that are locked or may have just been renewed: %(count)d. Try again.")
+            raise OperationError(text % {"count": kept})
+        # The leases of some jobs may have expired before.
         jobs = len({*expired_ids, *held.values_list("pk", flat=True)})
-        if jobs and not find_leader():
+        if jobs and not hosts.find_leader():
             raise OperationError(_describe_missing_maintenance())
     if not jobs:
         return _("The jobs of %(worker)s were already recovered.") % {
@@ -109,7 +110,7 @@ def _describe_missing_maintenance() -> str:
 
 def report_resumed(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -> None:
     """Say what follows from resuming a worker, which may have died while it was draining."""
-    if claiming_workers().filter(pk=worker.pk).exists():
+    if hosts.claiming_workers().filter(pk=worker.pk).exists():
         text = _("Worker %(worker)s may claim jobs again from its next heartbeat.")
         level = messages.SUCCESS
     else:
@@ -144,7 +145,7 @@ def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
         "workers": worker_page,
         "rows": with_timeout(lambda: _with_slots(listed)),
         "unresponsive": [worker for worker in listed if worker.is_unresponsive and worker.running],
-        "leader": find_leader(),
+        "leader": hosts.find_leader(),
         "may_manage": page.has_manage_permission(request),
     }
 
@@ -154,9 +155,9 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     context: dict[str, Any] = {
         "title": _("Worker %(worker)s") % {"worker": worker_name(worker)},
-        "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
-        "slots": worker_slots(worker),
-        "leader": find_leader(),
+        "worker": hosts.workers_with_liveness().filter(pk=worker.pk).first() or worker,
+        "slots": hosts.worker_slots(worker),
+        "leader": hosts.find_leader(),
         "may_see_jobs": jobs is not None,
         "jobs": None,
         "may_manage": page.has_manage_permission(request),
@@ -184,17 +185,17 @@ def _read_workers(pager: Pager) -> Paged[WorkerRow]:
     return pager.cut(rows)
 
 
-def _with_slots(worker_rows: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
+def _with_slots(worker_rows: list[WorkerRow]) -> list[tuple[WorkerRow, list[hosts.Slots]]]:
     rows = JobWorker.objects.in_bulk([worker.worker_id for worker in worker_rows])
     return [
-        (worker, worker_slots(rows[worker.worker_id]))
+        (worker, hosts.worker_slots(rows[worker.worker_id]))
         for worker in worker_rows
         if worker.worker_id in rows
     ]
 
 
 def _read_heading() -> str:
-    counts = Counter(workers_with_liveness().values_list("is_unresponsive", flat=True))
+    counts = Counter(hosts.workers_with_liveness().values_list("is_unresponsive", flat=True))
     alive = counts[False]
     unresponsive = counts[True]
     text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}

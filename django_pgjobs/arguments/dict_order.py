@@ -18,11 +18,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator
-from itertools import groupby
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import groupby, islice
 from typing import Any, Final
 
-from ..schema.job_meta import KEY_ORDER, read_meta_entry
+from ..schema.job_meta import KEY_ORDER, SOURCE_ORDER, read_meta
 
 #: The start of an object, unless it is a tagged string such as a UUID.
 _OBJECT: Final = re.compile(r'\{"(?!\$\w+":"[^"\\]*"\})')
@@ -62,8 +63,31 @@ def describe_result_order(result: str) -> str | None:
 def read_key_order(meta: Any) -> Any:
     """Return the entry of a job's meta, which is JSON text or already parsed, or None."""
     if isinstance(meta, str):
-        return read_meta_entry(meta, KEY_ORDER)
-    return meta.get(KEY_ORDER) if isinstance(meta, dict) else None
+        # Searching is cheaper than parsing, and most jobs have neither entry.
+        meta = read_meta(meta) if '_order"' in meta else None
+    if not isinstance(meta, Mapping):
+        return None
+    if KEY_ORDER not in meta and SOURCE_ORDER in meta:
+        with suppress(LookupError, StopIteration, TypeError, ValueError):
+            return _select_order(*meta[SOURCE_ORDER])
+    return meta.get(KEY_ORDER)
+
+
+def _select_order(order: object, arguments: list[tuple[bool, int]]) -> str:
+    """Return the entry for those arguments of a failed job that its hook has.
+
+    ``arguments`` is in jsonb's order. It says whether the hook has each, and counts its dicts.
+    """
+    remaining = _parse_positions(str(order))
+    outermost = next(remaining) if len(arguments) > 1 else [0]
+    kept = [position for position in outermost if arguments[position][0]]
+    ranks = {position: rank for rank, position in enumerate(sorted(kept))}
+    selected = [[ranks[position] for position in kept]] if len(kept) > 1 else []
+    for position in outermost:
+        is_kept, dicts = arguments[position]
+        own = list(islice(remaining, dicts))
+        selected += own if is_kept else []
+    return " ".join(",".join(map(str, positions)) for positions in selected)
 
 
 def meta_with_key_order(meta: dict[str, Any] | None, order: str | None) -> dict[str, Any] | None:

@@ -12,7 +12,8 @@ if not HAS_TASKS:
     )
 
 from .backend import PgJobsBackend
+from .bulk import enqueue_tasks
 from .context import job_context
 from .tasks import PgJobsTask
 
-__all__ = ["PgJobsBackend", "PgJobsTask", "job_context"]
+__all__ = ["PgJobsBackend", "PgJobsTask", "enqueue_tasks", "job_context"]

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final, cast
-from weakref import WeakSet
+from itertools import compress, starmap
+from typing import TYPE_CHECKING, Any, cast
 
 from django.apps import apps
 from django.core.checks import CheckMessage, Error
@@ -24,33 +23,26 @@ from ..adapters.compat import (
 )
 from ..conf import get_connection
 from ..definitions.definition import JobDefinition, queue_problems
-from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import (
     DeclarationError,
-    EncryptionKeyMissing,
-    StorageUnavailable,
-    UndecodablePayload,
 )
 from ..producer import enqueueing, fast_path, routing
 from ..producer.guards.mistakes import sync_only
-from ..producer.options import EnqueueOptions, to_model_datetime
+from ..producer.options import to_model_datetime
 from ..producer.web_requests import note_unfinished
-from ..schema.job_meta import RUN_AFTER
+from ..schema.job_meta import RESULT_TOKEN
 from ..states import JobStatus
+from ..utils.result_ids import RESULT_ID, format_result_id
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job
-from .options import check_keys, check_paths, find_problems
-from .results import as_json_argument, find_result, new_result
+from .options import as_configured, check_keys, check_paths, find_problems
+from .results import UNREADABLE, find_result, new_result
 from .tasks import PgJobsTask, find_task
 
 if TYPE_CHECKING:
-    from ..store.enqueue import InsertedJob, NewJob
-
-logger = logging.getLogger("django_pgjobs.backend")
-
-#: The tasks that this process has enqueued with arguments that don't match their function.
-_warned: Final[WeakSet[JobDefinition]] = WeakSet()
+    from ..store.enqueue import InsertedJob
+    from .calls import Call, CallEncoder
 
 
 class PgJobsBackend(BaseTaskBackend):
@@ -66,6 +58,10 @@ class PgJobsBackend(BaseTaskBackend):
     supports_get_result = True
     supports_priority = True
 
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        # Django's default allows only one queue, but another package's task may name any.
+        super().__init__(alias, {"QUEUES": []} | params)
+
     @shared_exceptions()
     def validate_task(self, task: Task[..., Any]) -> None:
         """Check that a task can run as a job, and register it with this process.
@@ -73,7 +69,7 @@ class PgJobsBackend(BaseTaskBackend):
         Raises:
             InvalidTask: The task or one of the backend's options is invalid.
         """
-        super().validate_task(task)
+        super().validate_task(task if self._problems else as_configured(task, self.options))
         self.define(task)
 
     def define(self, task: Task[..., Any], name: str | None = None) -> JobDefinition:
@@ -103,47 +99,66 @@ class PgJobsBackend(BaseTaskBackend):
             EnqueueError: For the same reasons as any other job.
             TransactionManagementError: A ``task_enqueued`` receiver broke the transaction.
         """
-        self.validate_task(task)
-        arguments = {"args": as_json_argument(list(args)), "kwargs": as_json_argument(kwargs)}
-        job = self._row(task, arguments)
-        with routing.on_common_shard([job]):
-            write = self._write if job.idempotency_key is None else self._write_unique
-            return write(task, job, arguments)
+        task = self._validated(task)
+        call = self._create_encoder(task).encode(args, kwargs)
+        with routing.on_common_shard([call.job]):
+            is_plain = call.job.idempotency_key is None and call.job.group_key is None
+            return self._write(task, call) if is_plain else self._write_all(task, [call])[0]
 
-    def _write(
-        self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
-    ) -> TaskResult[..., Any]:
+    @sync_only()
+    def enqueue_many(
+        self, task: Task[..., Any], calls: Iterable[tuple[Sequence[Any], Mapping[str, Any]]]
+    ) -> list[TaskResult[..., Any]]:
+        """Like ``enqueue``, for many pairs of ``args`` and ``kwargs``."""
+        task = self._validated(task)
+        prepared = list(starmap(self._create_encoder(task).encode_next, calls))
+        with routing.on_common_shard([call.job for call in prepared]):
+            return self._write_all(task, prepared) if prepared else []
+
+    def _create_encoder(self, task: Task[..., Any]) -> CallEncoder:
+        # Declaring a task must not load all that an enqueue needs.
+        from .calls import CallEncoder  # noqa: PLC0415
+
+        return CallEncoder(task, self.job_definition(task))
+
+    def _validated(self, task: Task[..., Any]) -> Task[..., Any]:
+        self.validate_task(task)
+        return as_configured(task, self.options)
+
+    def _write(self, task: Task[..., Any], call: Call) -> TaskResult[..., Any]:
         """Insert the job of a task without a unique key, and send ``task_enqueued``."""
         # Commit together with what the receivers write, so no worker starts before they have run.
         around_all = partial(transaction.atomic, using=get_connection().alias, savepoint=False)
-        with fast_path.fast_enqueue(job, around_all=around_all) as written:
+        with fast_path.fast_enqueue(call.job, around_all=around_all) as written:
             # The job has no idempotency or unique key, so it is always inserted.
             inserted = cast("InsertedJob", written)
-            result = new_result(
-                task,
-                inserted.id,
-                TaskResultStatus.READY,
-                to_model_datetime(inserted.created_at),
-                arguments,
-            )
-            self._send_enqueued(result)
+            result = call.result(task, inserted.id, to_model_datetime(inserted.created_at))
+            self._send_enqueued([result])
         return result
 
-    def _write_unique(
-        self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
-    ) -> TaskResult[..., Any]:
-        """Like ``_write``, but return the existing task's result if the job is a duplicate."""
+    def _write_all(self, task: Task[..., Any], calls: list[Call]) -> list[TaskResult[..., Any]]:
+        """Like ``_write``, but return the existing task's result for a duplicate."""
+        jobs = [call.job for call in calls]
         # With a savepoint, so that a refusal such as a quota's leaves the caller's block usable.
         with transaction.atomic(using=get_connection().alias):
-            handle = enqueueing.enqueue_one(job)
-            if not handle.created:
-                return _existing_result(task, handle.id)
-            result = _brief_result(task, handle.id, arguments)
-            self._send_enqueued(result)
-        return result
+            handles = (
+                enqueueing.enqueue_all(jobs)
+                if len(jobs) > 1
+                else [enqueueing.enqueue_one(jobs[0])]
+            )
+            new_ids = [handle.id for handle in handles if handle.created]
+            enqueued_at = _read_briefly(task, new_ids[0]).enqueued_at if new_ids else None
+            results = [
+                call.result(task, handle.id, enqueued_at)
+                if handle.created
+                else _existing_result(task, handle.id)
+                for call, handle in zip(calls, handles, strict=True)
+            ]
+            self._send_enqueued(compress(results, (handle.created for handle in handles)))
+        return results
 
-    def _send_enqueued(self, result: TaskResult[..., Any]) -> None:
-        send_signal("task_enqueued", type(self), result)
+    def _send_enqueued(self, results: Iterable[TaskResult[..., Any]]) -> None:
+        send_signal("task_enqueued", type(self), *results)
         connection = get_connection()
         is_aborted = connection.connection.info.transaction_status == TransactionStatus.INERROR
         if is_aborted or connection.needs_rollback:
@@ -168,16 +183,6 @@ class PgJobsBackend(BaseTaskBackend):
             )
         return definition
 
-    def _row(self, task: Task[..., Any], arguments: dict[str, Any]) -> NewJob:
-        """Return the job to insert for a call of ``task``."""
-        definition = self.job_definition(task)
-        _warn_of_arguments(definition, arguments)
-        options = EnqueueOptions(
-            queue=task.queue_name, priority=int(task.priority), at=task.run_after
-        )
-        run_after = task.run_after.isoformat() if task.run_after else None
-        return enqueueing.new_job(definition, options, arguments, {RUN_AFTER: run_after})
-
     @shared_exceptions()
     def get_result(self, result_id: str) -> TaskResult[..., Any]:
         """Return the result of a task that was enqueued on this backend.
@@ -186,14 +191,14 @@ class PgJobsBackend(BaseTaskBackend):
             TaskResultDoesNotExist: The id is unknown, the job has been deleted after its retention
                 period, or the task no longer exists in the code.
         """
-        try:
-            result = find_result(int(result_id))
-        except (TypeError, ValueError):
-            raise TaskResultDoesNotExist(result_id) from None
+        if (parts := RESULT_ID.fullmatch(str(result_id))) is None:
+            raise TaskResultDoesNotExist(result_id)
+        job_id = int(parts[1])
+        result = find_result(job_id, result_id=parts[0])
         if result.backend != self.alias:
             raise TaskResultDoesNotExist(result_id)
         if not result.is_finished:
-            note_unfinished(int(result.id))
+            note_unfinished(job_id)
         return result
 
     def check(self, **kwargs: Any) -> list[CheckMessage]:
@@ -218,18 +223,6 @@ class PgJobsBackend(BaseTaskBackend):
         return [f"TASKS[{self.alias!r}]: {problem}" for problem in problems]
 
 
-def _warn_of_arguments(definition: JobDefinition, arguments: dict[str, Any]) -> None:
-    """Warn, once per task, if the arguments don't match the task's function.
-
-    This is no error, because Django accepts such a call, and a deploy may fix it.
-    """
-    if not isinstance(definition, DjangoTaskDefinition) or definition in _warned:
-        return
-    if error := definition.find_call_error(**arguments):
-        _warned.add(definition)
-        logger.warning("%s The task will fail in a worker that has this code.", error)
-
-
 def find_definition(job_name: str) -> JobDefinition | None:
     """Return the definition for a task's job name, importing the task if necessary."""
     task = find_task(job_name)
@@ -250,24 +243,25 @@ def _existing_result(task: Task[..., Any], job_id: int) -> TaskResult[..., Any]:
     except ProgrammingError as error:
         if not isinstance(error.__cause__, InsufficientPrivilege):
             raise
-    except (EncryptionKeyMissing, StorageUnavailable, TaskResultDoesNotExist, UndecodablePayload):
+    except (*UNREADABLE, TaskResultDoesNotExist):
         # The work is enqueued, so the caller must not fail.
         pass
-    return _brief_result(task, job_id, {})
+    return _read_briefly(task, job_id)
 
 
-def _brief_result(
-    task: Task[..., Any], job_id: int, arguments: Mapping[str, Any]
-) -> TaskResult[..., Any]:
-    """Return the result of an unfinished task, from what a producer's role can read."""
+def _read_briefly(task: Task[..., Any], job_id: int) -> TaskResult[..., Any]:
+    """Return what a producer's role can read of a task's result."""
     # Backends are created at import time, before the models are loaded.
-    from ..models import ActiveJob  # noqa: PLC0415
+    from ..models import ActiveJob, CompletedJob  # noqa: PLC0415
 
-    jobs = ActiveJob.objects.using(get_connection().alias).filter(pk=job_id)
-    # It may have finished since the enqueue found it, which a refresh will show.
-    row: Any = jobs.values_list("status", "created_at").first()
-    status, created_at = row or (JobStatus.RUNNING, None)
+    columns = "status", f"meta__{RESULT_TOKEN}"
+    row: Any = ActiveJob.objects.filter(pk=job_id).values_list(*columns, "created_at").first()
+    if row is None:
+        finished: Any = CompletedJob.objects.filter(pk=job_id).values_list(*columns).first()
+        # A refresh will show how it has ended.
+        row = JobStatus.RUNNING, finished and finished[1], None
+    status, token, created_at = row
     task_status = (
         TaskResultStatus.RUNNING if status == JobStatus.RUNNING else TaskResultStatus.READY
     )
-    return new_result(task, job_id, task_status, created_at, arguments)
+    return new_result(task, format_result_id(job_id, token), task_status, created_at, {})

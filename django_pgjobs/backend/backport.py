@@ -12,15 +12,15 @@ from contextlib import contextmanager
 from typing import Any
 
 from ..adapters import compat
-from ..utils.observers import notify
+from ..utils.observers import notify_each
 
 
-def send_signal(name: str, sender: type, result: compat.TaskResult[..., Any]) -> None:
-    """Send the task signal of this name, once in each framework."""
+def send_signal(name: str, sender: type, *results: compat.TaskResult[..., Any]) -> None:
+    """Send the task signal of this name for each result, once in each framework."""
     signal = getattr(compat, name)
     backported = getattr(sys.modules.get("django_tasks.signals"), name, signal)
     for distinct_signal in dict.fromkeys([signal, backported]):
-        notify(distinct_signal, sender, task_result=result)
+        notify_each(distinct_signal, sender, [{"task_result": result} for result in results])
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from weakref import WeakKeyDictionary
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.signals import setting_changed
-from django.db import close_old_connections
+from django.db import close_old_connections, connections
 
 from .. import signals
 from ..adapters.compat import Task, TaskError, TaskResult, TaskResultStatus
@@ -30,7 +30,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import ProcessDied
-from ..handler.context import JobContext, mark_final_error
+from ..handler.context import JobContext, StopReason, mark_final_error
 from ..handler.error_masks import find_mask
 from ..handler.errors import MAX_TRACEBACK, class_path, format_traceback
 from ..handler.refusals import with_restart_advice
@@ -40,7 +40,7 @@ from .backport import send_signal
 from .context import PgJobsTaskContext
 from .logs import logged_as_cancelled, logged_with_mask
 from .options import resolve_options
-from .results import as_json_argument, find_result, running_result
+from .results import as_json_argument, find_cancelled_results, find_result, running_result
 from .tasks import job_name_for_task
 
 if TYPE_CHECKING:
@@ -85,8 +85,6 @@ def define_job(
             function=arun if iscoroutinefunction(task.func) else run,
             task_function=task.func,
             takes_task_context=task.takes_context,
-            queue=task.queue_name,
-            priority=int(task.priority),
             **resolve_options(task, options),
         )
         registry.add(definition)
@@ -138,6 +136,9 @@ def send_finished(
     # Report a lost attempt here only if its process crashed. send_lost() reports the others.
     if will_retry or (outcome is Outcome.LOST and not is_crash):
         return
+    # The process that stopped it has called send_cancelled(), in case this worker is dead.
+    if context._stop_reason is StopReason.FORCE_STOP:
+        return
     if outcome is Outcome.CANCELLED and error is None:
         error = Cancel("The task was cancelled while running.")
     result = _get_task_result(context)
@@ -172,6 +173,18 @@ def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
         finally:
             # Nothing else closes this thread's connections.
             close_old_connections()
+
+
+def send_cancelled(*, job_ids: Sequence[int], **named: Any) -> None:
+    """Send ``task_finished`` for the tasks that were cancelled or expired outside an attempt."""
+    # This may be a thread of a worker or of maintenance, whose connections nothing else closes.
+    unopened = [alias for alias in connections if connections[alias].connection is None]
+    try:
+        for result in find_cancelled_results(job_ids):
+            _send_failure(result, is_cancelled=True)
+    finally:
+        for alias in unopened:
+            connections[alias].close()
 
 
 def _get_task_result(context: JobContext) -> TaskResult[..., Any]:
@@ -237,4 +250,5 @@ def _disconnect(name: str) -> None:
 
 
 signals.attempt_lost.connect(send_lost, dispatch_uid="django_pgjobs.backend")
+signals.jobs_cancelled.connect(send_cancelled, dispatch_uid="django_pgjobs.backend")
 setting_changed.connect(_unregister_definitions, dispatch_uid="django_pgjobs.backend")

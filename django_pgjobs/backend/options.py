@@ -6,20 +6,29 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from django.conf import settings
-from django.core.checks import Warning
+from django.core.checks import Error
 
 from ..adapters.compat import Task
+from ..adapters.task_objects import is_chosen
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
+from ..handler.context import JobContext
 from ..utils.parsing import short_repr
-from .tasks import JOB_OPTIONS, find_task
+from .tasks import JOB_OPTIONS, copy_task, find_task
 
 #: The key in ``OPTIONS`` under which single tasks have their options, by path.
 _TASKS: Final = "tasks"
 
 #: Options only for single tasks. As defaults, they would merge or delay unintended tasks.
-_PER_TASK_OPTIONS: Final = ("unique_by", "concurrency", "limits")
+_PER_TASK_OPTIONS: Final = (
+    *("queue", "priority", "unique_by", "unique_for", "concurrency", "limits", "breaker"),
+    *("group_by", "tenant_by", "encrypt", "redact"),
+)
+
+#: Django's own options that the settings can override, and the attributes that a task has them in.
+_ATTRIBUTES: Final = {"queue": "queue_name", "priority": "priority"}
+_ENTRY_OPTIONS: Final = (*_ATTRIBUTES, *JOB_OPTIONS)
 
 _BACKEND_WIDE_OPTIONS: Final = tuple(name for name in JOB_OPTIONS if name not in _PER_TASK_OPTIONS)
 
@@ -31,7 +40,19 @@ def resolve_options(task: Task[..., Any], options: Mapping[str, Any]) -> dict[st
     """
     declared = {name: getattr(task, name, None) for name in JOB_OPTIONS}
     from_settings = options.get(_TASKS, {}).get(task.module_path, {})
-    return _merge(options, {**declared, **from_settings})
+    of_django = {"queue": task.queue_name, "priority": int(task.priority)}
+    return of_django | _merge(options, {**declared, **from_settings})
+
+
+def as_configured(task: Task[..., Any], options: Mapping[str, Any]) -> Task[..., Any]:
+    """Return a task with the queue and priority from the settings, unless ``using`` chose them."""
+    from_settings = options.get(_TASKS, {}).get(task.module_path, {})
+    changes = {
+        attribute: from_settings[option]
+        for option, attribute in _ATTRIBUTES.items()
+        if from_settings.get(option) is not None and not is_chosen(task, attribute)
+    }
+    return copy_task(task, **changes) if changes else task
 
 
 def _merge(options: Mapping[str, Any], task_options: Mapping[str, Any]) -> dict[str, Any]:
@@ -58,10 +79,10 @@ def _find_malformed(entries: object) -> Iterator[str]:
     if not isinstance(entries, Mapping):
         yield f"OPTIONS[{_TASKS!r}] must be a dict by task path, not {short_repr(entries)}."
         return
-    valid = ", ".join(JOB_OPTIONS)
+    valid = ", ".join(_ENTRY_OPTIONS)
     for path, task_options in entries.items():
         if isinstance(path, str) and isinstance(task_options, Mapping):
-            for option in sorted(task_options.keys() - JOB_OPTIONS, key=str):
+            for option in sorted(task_options.keys() - _ENTRY_OPTIONS, key=str):
                 yield f"Unknown option {option!r} for {path}. Valid options: {valid}."
         else:
             yield (
@@ -80,23 +101,23 @@ def _find_invalid(options: Mapping[str, Any]) -> Iterator[str]:
             return
 
 
-def _any_task(**arguments: Any) -> None:
+def _any_task(context: JobContext, /, **arguments: Any) -> None:
     """Stand in for a task whose parameters aren't known yet."""
 
 
-def check_keys(alias: str) -> Iterator[Warning]:
-    """Warn about each option that is next to ``OPTIONS``, where it is ignored, and not inside."""
+def check_keys(alias: str) -> Iterator[Error]:
+    """Refuse each option that is next to ``OPTIONS``, where it is ignored, and not inside."""
     for key in getattr(settings, "TASKS", {}).get(alias, ()):
         if (option := str(key).lower()) in {_TASKS, *_BACKEND_WIDE_OPTIONS}:
-            yield Warning(
+            yield Error(
                 f"TASKS[{alias!r}] has {key!r} beside 'OPTIONS', where it has no effect.",
                 hint=f"Move it to TASKS[{alias!r}]['OPTIONS'][{option!r}].",
-                id="pgjobs.W060",
+                id="pgjobs.E060",
             )
 
 
-def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Warning]:
-    """Warn about each path in ``OPTIONS["tasks"]`` that names no task. Needs valid options."""
+def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Error]:
+    """Refuse each path in ``OPTIONS["tasks"]`` that names no task. Needs valid options."""
     for path in options.get(_TASKS, ()):
         # The task may be in one of JOB_MODULES.
         registry.discover()
@@ -110,8 +131,8 @@ def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Warning]:
                 "Check the spelling, and that its module can be imported and is in an "
                 "installed app or in PGJOBS['JOB_MODULES']."
             )
-        yield Warning(
+        yield Error(
             f"TASKS[{alias!r}] has options for {path!r}, which is not the path of a task.",
             hint=hint,
-            id="pgjobs.W060",
+            id="pgjobs.E060",
         )

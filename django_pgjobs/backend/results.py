@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from django.conf import settings
 from django.utils import timezone
+from django.utils.crypto import constant_time_compare
 
 from ..adapters.compat import (
     Task,
@@ -20,20 +22,33 @@ from ..adapters.compat import (
 )
 from ..arguments.payloads import allowing_nul, is_erased
 from ..arguments.safe_text import may_have_safe_text, with_safe_text
+from ..conf import get_connection
 from ..definitions.privacy.encryption import arguments_with_safe_text
+from ..definitions.registry import registry
+from ..exceptions import EncryptionKeyMissing, StorageUnavailable, UndecodablePayload
 from ..handler import results
 from ..handler.context import JobContext, claimed_meta
 from ..handler.errors import class_path
 from ..outcomes import Cancel
-from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER, SAFE_RESULT
-from ..shards import ask_for
-from ..states import JobStatus, Outcome
+from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RESULT_TOKEN, RUN_AFTER, SAFE_RESULT
+from ..shards import ask_for, ask_for_many
+from ..states import EndReason, JobStatus, Outcome
+from ..utils.result_ids import format_result_id
 from .tasks import copy_task, find_task
 
 if TYPE_CHECKING:
+    from django.db.models import QuerySet
+
     from ..models import ActiveJob, CompletedJob, JobAttempt
+    from ..models.jobs import JobHistory
 
     Failure = JobAttempt | CompletedJob
+
+#: The errors of arguments that this process can't read.
+UNREADABLE: Final = (EncryptionKeyMissing, StorageUnavailable, UndecodablePayload)
+
+#: The cancelled tasks that are loaded at once, with their arguments.
+_PAGE_SIZE: Final = 50
 
 #: Every other job status maps to READY.
 _STATUSES: Final = {
@@ -72,7 +87,7 @@ def _round_trip(value: Any) -> Any:
 
 def new_result(
     task: Task[..., Any],
-    job_id: int,
+    result_id: str,
     status: TaskResultStatus,
     enqueued_at: datetime | None,
     arguments: Mapping[str, Any],
@@ -89,7 +104,7 @@ def new_result(
     """
     return TaskResult(
         task=task,
-        id=str(job_id),
+        id=result_id,
         status=status,
         enqueued_at=enqueued_at,
         started_at=attempts[0][1] if attempts else None,
@@ -114,7 +129,7 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
         return find_result(context.id)
     return new_result(
         _as_enqueued(task, context.priority, context.queue, meta),
-        context.id,
+        format_result_id(context.id, meta.get(RESULT_TOKEN)),
         TaskResultStatus.RUNNING,
         _parse_timestamp(meta[ENQUEUED_AT]),
         context.arguments,
@@ -122,24 +137,91 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
     )
 
 
-def find_result(job_id: int) -> TaskResult[..., Any]:
-    """Return a task's result by the id of its job.
+def find_result(job_id: int, *, result_id: str | None = None) -> TaskResult[..., Any]:
+    """Return a task's result by the id of its job. It must have ``result_id``, if that is given.
 
     Raises:
         TaskResultDoesNotExist: There is no such job, or it isn't one of this project's tasks.
     """
-    # Backends are created at import time, before the models are loaded.
-    from ..models import ActiveJob  # noqa: PLC0415
-
-    history = ask_for(job_id, lambda: ActiveJob.objects.history_of(job_id))
+    history = _read_history(job_id)
     job: ActiveJob | CompletedJob | None = history.job if history else None
     task = find_task(job.job_name) if job else None
     if history is None or job is None or task is None:
-        raise TaskResultDoesNotExist(str(job_id))
+        raise TaskResultDoesNotExist(result_id or str(job_id))
+    if result_id is not None and not constant_time_compare(result_id, _read_id(job)):
+        raise TaskResultDoesNotExist(result_id)
+    return _build_result(task, job, history.attempts, _read_arguments(job))
+
+
+def find_cancelled_results(job_ids: Sequence[int]) -> Iterator[TaskResult[..., Any]]:
+    """Yield the results of those cancelled jobs that are tasks whose code this process has."""
+    from ..models import CompletedJob  # noqa: PLC0415
+    from ..store.history import read_first_end  # noqa: PLC0415
+
+    def select(ids: list[Any]) -> QuerySet[CompletedJob]:
+        # The time keeps the query out of older partitions.
+        since = read_first_end(get_connection(), ids)
+        jobs = CompletedJob.objects.filter(pk__in=ids).order_by("pk")
+        return jobs.filter(completed_at__gte=since) if since else jobs.none()
+
+    def read_jobs(ids: list[int]) -> dict[int, CompletedJob]:
+        return {job.id: job for job in select(ids)}
+
+    def read_names(ids: list[int]) -> dict[int, str]:
+        return dict(select(ids).values_list("pk", "job_name"))
+
+    names = ask_for_many(list(job_ids), read_names)
+    tasks = {name: _find_own_task(name) for name in set(names.values())}
+    task_ids = [job_id for job_id, name in names.items() if tasks[name]]
+    for start in range(0, len(task_ids), _PAGE_SIZE):
+        page = task_ids[start : start + _PAGE_SIZE]
+        for job in ask_for_many(page, read_jobs).values():
+            if task := tasks[job.job_name]:
+                yield _cancelled_result(task, job)
+
+
+def _find_own_task(job_name: str) -> Task[..., Any] | None:
+    definition = registry.load(job_name)
+    return find_task(job_name) if definition and definition.is_django_task else None
+
+
+def _cancelled_result(task: Task[..., Any], job: CompletedJob) -> TaskResult[..., Any]:
+    """Return a result without the arguments that can't be read, or that are being erased."""
+    # A receiver may store them, and the errors that quote them.
+    if job.end_reason == EndReason.ERASED:
+        return _build_result(task, job, [], {})
+    arguments: Mapping[str, Any] = {}
+    with suppress(*UNREADABLE):
+        arguments = _read_arguments(job)
+    history = _read_history(job.id) if job.claims else None
+    return _build_result(task, job, history.attempts if history else [], arguments)
+
+
+def _read_history(job_id: int) -> JobHistory | None:
+    # Backends are created at import time, before the models are loaded.
+    from ..models import ActiveJob  # noqa: PLC0415
+
+    return ask_for(job_id, lambda: ActiveJob.objects.history_of(job_id))
+
+
+def _read_id(job: ActiveJob | CompletedJob) -> str:
+    return format_result_id(job.id, (job.meta or {}).get(RESULT_TOKEN))
+
+
+def _read_arguments(job: ActiveJob | CompletedJob) -> Mapping[str, Any]:
+    return {} if is_erased(job.payload) else arguments_with_safe_text(job)
+
+
+def _build_result(
+    task: Task[..., Any],
+    job: ActiveJob | CompletedJob,
+    all_attempts: Sequence[JobAttempt],
+    arguments: Mapping[str, Any],
+) -> TaskResult[..., Any]:
     # Count attempts the way the job does: only since the last redrive.
     attempts = [
         attempt
-        for attempt in history.attempts
+        for attempt in all_attempts
         if attempt.generation == job.generation and attempt.outcome not in _REQUEUED
     ]
     failures: list[Failure] = [
@@ -151,10 +233,10 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         failures = [cast("CompletedJob", job)]
     result = new_result(
         _as_enqueued(task, job.priority, job.queue_name, job.meta or {}),
-        job.id,
+        _read_id(job),
         status,
         job.created_at,
-        {} if is_erased(job.payload) else arguments_with_safe_text(job),
+        arguments,
         attempts=[(attempt.worker_id, attempt.started_at) for attempt in attempts],
         errors=[_task_error(failure) for failure in failures],
         finished_at=getattr(job, "completed_at", None),

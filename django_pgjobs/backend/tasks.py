@@ -12,15 +12,16 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from django.apps import apps
 
 from ..adapters.compat import Task, TaskResult, task_backends
 from ..adapters.task_objects import routed_name
+from ..definitions.gates.breakers import Breaker, RetryBudget
 from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
@@ -47,8 +48,25 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
     unique_by: str | Sequence[str] | None = None
     concurrency: int | None = None
     limits: Limit | Sequence[Limit] | None = None
+    progress_timeout: timedelta | None = None
+    keep_logs: str | None = None
+    breaker: Breaker | str | None = None
+    retry_budget: RetryBudget | None = None
+    unique_for: timedelta | None = None
+    group_by: str | Sequence[str] | None = None
+    tenant_by: str | None = None
+    encrypt: bool | str | Sequence[str] | None = None
+    redact: str | Sequence[str] | None = None
+    #: The arguments that ``using`` was called with. Those outrank the settings.
+    _chosen: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
 
     if not TYPE_CHECKING:
+
+        def using(self, **changes: Any) -> Self:
+            """Return a copy with other defaults, as Django's ``Task.using`` does."""
+            chosen = self._chosen | {name for name, value in changes.items() if value is not None}
+            return Task.using(copy_task(self, _chosen=chosen), **changes)
+
         get_backend = shared_exceptions()(Task.get_backend)
         get_result = shared_exceptions()(Task.get_result)
 
@@ -59,7 +77,9 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
 
 
 #: The options that a task accepts in addition to Django's.
-JOB_OPTIONS: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
+JOB_OPTIONS: Final = tuple(
+    option.name for option in fields(PgJobsTask) if option.compare and option not in fields(Task)
+)
 
 
 def job_name_for_task(task: Task[..., Any]) -> str:
@@ -89,9 +109,8 @@ def copy_task(task: Task[..., Any], **changes: Any) -> Task[..., Any]:
     The task was valid when it was enqueued, but its backend's ``QUEUES`` may have changed since.
     """
     copy = object.__new__(type(task))
-    for field in fields(task):
-        value = changes.get(field.name, getattr(task, field.name))
-        object.__setattr__(copy, field.name, value)
+    for name in task.__dataclass_fields__:
+        object.__setattr__(copy, name, changes.get(name, getattr(task, name)))
     return copy
 
 

@@ -32,6 +32,7 @@ from celery.utils.functional import _regen, maybe_list
 from celery.worker import state as worker_state
 
 from ..adapters import Assumption
+from ..outcomes import ChosenOutcome, as_error
 
 #: The attributes that we read, patch or override, by owner. They are checked, because an override
 #: of a method that Celery has renamed would silently go unused.
@@ -194,6 +195,10 @@ def _run_body(body: Any, callback: Callable[[bool], None], /, *args: Any, **kwar
     try:
         result = body(*args, **kwargs)
         has_returned = True
+    except ChosenOutcome as outcome:
+        # Celery has no such outcomes, and reports only an Exception as a task's failure.
+        as_error(outcome)
+        raise
     finally:
         callback(has_returned)
     return result

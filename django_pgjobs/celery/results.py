@@ -39,8 +39,8 @@ from django.db import OperationalError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
-from ..conf import first_shard, get_shards
-from ..handler.encryption import decrypt_bytes, encrypt_bytes, encrypts_results
+from ..conf import first_shard, get_settings, get_shards
+from ..handler.encryption import decrypt_bytes, encrypt_bytes
 from ..store.celery_results import (
     ChordPart,
     count_chord_part,
@@ -109,7 +109,7 @@ class ResultBackend(KeyValueStoreBackend):  # type: ignore[misc]
     def encode(self, data: Any) -> Any:
         # Celery often stores a state without naming its task, so all states are encrypted.
         encoded = super().encode(data)
-        return encrypt_bytes(ensure_bytes(encoded)) if encrypts_results() else encoded
+        return encrypt_bytes(ensure_bytes(encoded)) if get_settings().uses_encryption else encoded
 
     def decode(self, payload: Any) -> Any:
         return super().decode(decrypt_bytes(payload) if isinstance(payload, bytes) else payload)

@@ -24,13 +24,14 @@ from functools import cache, partial, wraps
 from typing import Any, Final, NoReturn
 
 from celery import Task, signals, states
+from celery.backends.base import DisabledBackend
 from celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from django.db import Error, connections
 
 from ..conf import LONGEST_DURATION
 from ..handler.context import JobContext, mark_final_error
 from ..handler.persistence import is_in_transaction, retry_through_outage, retry_write
-from ..outcomes import Cancel, Expired, Postponed
+from ..outcomes import ERRORS_AND_OUTCOMES, Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import (
     ClaimedTask,
@@ -59,6 +60,10 @@ current_run: Final[ContextVar[TaskRun | None]] = ContextVar("pgjobs_celery_run",
 
 class IgnoredInChord(Exception):
     """A member of a chord has raised ``Ignore``. Its job is dead, so that it can be redriven."""
+
+
+class IgnoredFailure(Exception):
+    """A task has stored the state ``FAILURE`` itself, and has then raised ``Ignore``."""
 
 
 @dataclass(slots=True)
@@ -136,13 +141,13 @@ class TaskRun:
         # The signature that self.replace() has passed, if it is held back.
         self.replacement: Any = None
         self.error: BaseException | None = None
-        self.is_encrypted = context._has_encrypted  # noqa: SLF001
+        self.is_encrypted = bool(context._encrypted_payload)  # noqa: SLF001
         # Whether the task has raised Reject(requeue=True).
         self.is_requeued = False
         # Whether the task has sent a message with its own id.
         self.has_resent_itself = False
-        # Whether it has raised Ignore as a chord's member, so that the chord can't complete.
-        self.leaves_chord_stuck = False
+        # Why the job is dead although the task has raised Ignore, if it is.
+        self.ignored_error: IgnoredInChord | IgnoredFailure | None = None
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
         """Return whether the task was revoked or redriven. Raise the outcome if it can't run.
@@ -181,7 +186,7 @@ class TaskRun:
         """Keep the task's retry even if a Celery callback or the result backend raises."""
         try:
             yield
-        except Exception as error:
+        except ERRORS_AND_OUTCOMES as error:
             if self.retry is None:
                 raise
             if isinstance(error, Retry):
@@ -212,8 +217,7 @@ class TaskRun:
             retry.send()
         if self.is_requeued:
             raise Postponed(0) from error
-        if self.leaves_chord_stuck:
-            error = IgnoredInChord("The chord's body can't run until this task returns a result.")
+        error = self.ignored_error or error
         if error is not None and not isinstance(error, Ignore | Retry):
             # Mark an error that the task declares in ``throws``. Like a Reject, it is expected:
             # the job is dead, but Sentry gets no event.
@@ -235,26 +239,44 @@ def end_body(has_returned: bool) -> None:
         run.retry = None
 
 
-def _note_stuck_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
-    """Notice an ``Ignore`` after which nothing will report to the task's chord."""
+def _judge_ignore(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
+    """Notice an ``Ignore`` that leaves the task's chord stuck, or that follows a failure."""
     run = current_run.get()
     if run is None or not isinstance(retval, Ignore) or retval.args == (_REPLACED,):
         return
-    request = task.request
-    # The chord isn't stuck if the task runs again, or was only called in place with apply().
-    if run.has_resent_itself or request.is_eager:
+    # Nothing has ended if the task runs again, or was only called in place with apply().
+    if run.has_resent_itself or task.request.is_eager:
         return
+    if _leaves_chord_stuck(task, task_id):
+        message = "The chord's body can't run until this task returns a result."
+        run.ignored_error = IgnoredInChord(message)
+    elif _has_stored_failure(task, task_id):
+        run.ignored_error = IgnoredFailure("The task has stored FAILURE, and raised Ignore.")
+
+
+def _leaves_chord_stuck(task: Any, task_id: str) -> bool:
+    request = task.request
     # A chord waits for the task if that is its member, or comes before a member in a chain.
     later_chords = (step.get("options", {}).get("chord") for step in request.chain or ())
-    if request.chord or any(later_chords):
-        # The task may have called the backend itself. Only ours can tell that for certain.
-        if hasattr(task.backend, "is_awaited_by_chord"):
-            run.leaves_chord_stuck = task.backend.is_awaited_by_chord(request)
-        else:
-            run.leaves_chord_stuck = task.backend.get_state(task_id) not in states.READY_STATES
+    if not (request.chord or any(later_chords)):
+        return False
+    # The task may have called the backend itself. Only ours can tell that for certain.
+    if hasattr(task.backend, "is_awaited_by_chord"):
+        return bool(task.backend.is_awaited_by_chord(request))
+    return task.backend.get_state(task_id) not in states.READY_STATES
 
 
-signals.task_postrun.connect(_note_stuck_chord)
+def _has_stored_failure(task: Any, task_id: str) -> bool:
+    if isinstance(task.backend, DisabledBackend):
+        return False
+    try:
+        return bool(task.backend.get_state(task_id) == states.FAILURE)
+    except ValueError:
+        # Celery can't read a failure whose ``meta`` doesn't describe an exception.
+        return True
+
+
+signals.task_postrun.connect(_judge_ignore)
 
 
 def raise_final_error(context: JobContext, error: BaseException) -> NoReturn:

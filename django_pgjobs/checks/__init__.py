@@ -26,7 +26,7 @@ from ..conf import find_function, get_settings, get_shards, has_valid_settings
 from ..conf.strays import find_stray_settings
 from ..cron import mistakes
 from ..definitions.discovery import has_cron_in_tasks_modules
-from ..definitions.privacy import encryption
+from ..definitions.privacy.keys import key_problem
 from ..definitions.registry import registry
 from ..definitions.tenancy.model import find_name_source
 from ..handler.middleware import find_factory
@@ -63,7 +63,7 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
                 id="pgjobs.E007",
             )
         )
-    if settings.encryption_keys and (problem := encryption.key_problem(settings.encryption_keys)):
+    if settings.encryption_keys and (problem := key_problem(settings.encryption_keys)):
         problems.append(Error(f"PGJOBS['ENCRYPTION_KEYS']: {problem}", id="pgjobs.E008"))
     problems += _check_outbox(settings.outbox)
     problems += _check_storage(settings.payload_storage)
@@ -77,12 +77,12 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
 
 @register()
 def check_stray_settings(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of settings that were meant for PGJOBS, such as PGJOBS_CONCURRENCY."""
+    """Refuse settings that were meant for PGJOBS, such as PGJOBS_CONCURRENCY."""
     return [
-        Warning(
+        Error(
             f"django-pgjobs ignores the setting {name}.",
             hint=f"Its settings are the keys of one dict. Write PGJOBS = {{{key!r}: …}}.",
-            id="pgjobs.W006",
+            id="pgjobs.E013",
         )
         for name, key in find_stray_settings()
     ]
@@ -90,13 +90,13 @@ def check_stray_settings(**kwargs: Any) -> list[CheckMessage]:
 
 @register()
 def check_decorators(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of a decorator above ``@job``, which workers don't call."""
+    """Refuse a decorator above ``@job``, which workers don't call."""
     return [
-        Warning(
+        Error(
             "A decorator above @job applies to direct calls, but not when a worker runs the job.",
             hint="Move it below @job. Instead of transaction.atomic, use @job(atomic=True).",
             obj=f"Job {definition.name!r}",
-            id="pgjobs.W007",
+            id="pgjobs.E014",
         )
         for definition in _definitions_to_check()
         if is_wrapped(definition)
@@ -201,26 +201,6 @@ def _check_shards() -> list[CheckMessage]:
     return problems
 
 
-@register()
-def check_encryption(**kwargs: Any) -> list[CheckMessage]:
-    """Warn if ``ENCRYPT`` is on without a key. Not an error: a build step may lack the secrets."""
-    if not (_lacks_keys() and get_settings().encrypt):
-        return []
-    return [_warn_of_keys("PGJOBS['ENCRYPT'] is on", "pgjobs.W003")]
-
-
-@register(deploy=True)
-def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
-    """Warn if jobs declare ``encrypt`` without an encryption key.
-
-    This is a deploy check, because a development machine may not need the key.
-    """
-    names = sorted(definition.name for definition in registry if definition.encrypt)
-    if not (names and _lacks_keys()):
-        return []
-    return [_warn_of_keys(f"The option encrypt is set on {', '.join(names)}", "pgjobs.W004")]
-
-
 @register(deploy=True)
 def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
     """Warn of jobs whose unique key contains all their arguments, unprotected by ``ENCRYPT``."""
@@ -236,19 +216,6 @@ def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
         for job in jobs
         if job.has_implied_key and job.unique_by and job.encrypt is None
     ]
-
-
-def _lacks_keys() -> bool:
-    return has_valid_settings() and not get_settings().encryption_keys
-
-
-def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
-    return Warning(
-        f"{cause}, but PGJOBS['ENCRYPTION_KEYS'] is empty. Enqueueing a job with encrypted "
-        "arguments will raise ImproperlyConfigured.",
-        hint="Generate a key with manage.py pgjobs_encrypt --new-key.",
-        id=check_id,
-    )
 
 
 @register()

@@ -85,11 +85,11 @@ def _check_shell_syntax(definition: JobDefinition) -> list[CheckMessage]:
     if match is None:
         return []
     return [
-        Warning(
+        Error(
             f"There is no shell, so the command gets {match[0]!r} as plain text.",
             hint="Do that part in Python. If you mean the text, put it in single quotes.",
             obj=f"Job {definition.name!r}",
-            id="pgjobs.W032",
+            id="pgjobs.E032",
         )
     ]
 

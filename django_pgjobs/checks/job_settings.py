@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, NamedTuple
 
-from django.core.checks import CheckMessage, Warning, register
+from django.core.checks import CheckMessage, Error, Warning, register
 
 from ..celery.loading import is_transport_in_settings
 from ..conf import get_settings, has_valid_settings
@@ -29,7 +29,7 @@ class _Entry(NamedTuple):
 
 @register()
 def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of a retention that deletes a completed job while it should still hold its key."""
+    """Refuse a retention that deletes a completed job while it should still hold its key."""
     if not has_valid_settings():
         return []
     settings = get_settings()
@@ -37,12 +37,12 @@ def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
     # runs this check, so import them only if they use ``unique_for``.
     jobs = registry if has_unique_for_in_tasks_modules() else registry.peek_definitions()
     return [
-        Warning(
+        Error(
             f"{setting} is shorter than the job's unique_for. A deleted job no longer holds its "
             "key, so a duplicate can run before that period is over.",
             hint=f"Keep the job for at least {job.unique_for}, or shorten its unique_for.",
             obj=f"Job {job.name!r}",
-            id="pgjobs.W021",
+            id="pgjobs.E021",
         )
         for job in jobs
         if job.unique_for

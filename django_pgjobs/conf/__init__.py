@@ -21,6 +21,7 @@ from ..utils.parsing import ParseError, parse_integer, parse_list, short_repr
 from ..utils.parsing.suggestions import suggest
 from ..utils.parsing.tenants import parse_tenant
 from .default_settings import PgJobsSettings
+from .django_tenants import with_schema_defaults
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
 
 __all__ = [
@@ -117,7 +118,8 @@ def _settings_for_shard(alias: str | None) -> PgJobsSettings:
 @cache
 def get_shards() -> Mapping[str, Shard]:
     """Return the job databases by alias, ``PGJOBS["DATABASE"]`` first. Most projects have one."""
-    project = PgJobsSettings.from_mapping(getattr(settings, "PGJOBS", {}))
+    given = getattr(settings, "PGJOBS", {})
+    project = with_schema_defaults(PgJobsSettings.from_mapping(given), given)
     if project.shard_of_tenant and not project.shards:
         raise ImproperlyConfigured("PGJOBS['SHARD_OF_TENANT'] requires PGJOBS['SHARDS'].")
     shards = {project.database: Shard(project)}

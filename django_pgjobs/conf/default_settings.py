@@ -83,14 +83,15 @@ class PgJobsSettings:
     #: Maximum size of a job's encoded arguments with ``PAYLOAD_STORAGE`` or ``large_payload``,
     #: and so of a queued email.
     max_stored_payload_bytes: int = 16 * 1024 * 1024
-    #: Keys for encrypted arguments. The first one encrypts; all of them can decrypt.
+    #: Keys for encrypted arguments. The first one encrypts; all of them can decrypt. Without any,
+    #: the key is derived from ``SECRET_KEY``.
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
     encrypt: bool = False
     #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
     require_grants: bool = True
-    #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
-    #: ``"refuse"`` or ``"allow"``. With ``"allow"``, completed jobs also keep such arguments.
+    #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log
+    #: if it can't be encrypted, ``"refuse"``, or ``"allow"``, which stores and keeps it as it is.
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
@@ -130,8 +131,8 @@ class PgJobsSettings:
     #: Time between lease renewals: at most a third of the lease. If unset, it shrinks to fit.
     heartbeat_interval: timedelta = _DEFAULT_HEARTBEAT
     #: How long handlers keep running while their worker can't reach the database: at most five
-    #: minutes. A job in a group or under a declared concurrency limit stops with its lease, as all
-    #: do with None.
+    #: minutes. An exclusive job, such as one in a group, stops with its lease, as all do with
+    #: None.
     outage_tolerance: timedelta | None = timedelta(minutes=5)
     #: Maximum time between two polls of an idle worker. New jobs wake it much sooner.
     poll_interval: timedelta = timedelta(seconds=1)
@@ -200,11 +201,13 @@ class PgJobsSettings:
     #: ``GIT_COMMIT``, ``SOURCE_VERSION``, ``HEROKU_BUILD_COMMIT`` and ``RENDER_GIT_COMMIT``.
     release: str = ""
     #: Dotted path of a function that returns the tenants a user may see, or None for all.
+    #: With django-tenants, the default shows a tenant's site only its own jobs.
     operator_tenants: str | None = None
     #: Your tenant model, as "app.Model" or a dotted path, or the path of a function that takes a
     #: list of tenant ids and returns their names by id. The admin shows and searches the names.
     tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
+    #: With django-tenants, the default is the active schema's.
     current_tenant: str | None = None
     #: How many days ahead history partitions are created.
     partitions_ahead: int = 7
@@ -262,6 +265,11 @@ class PgJobsSettings:
     def keeps_state(self) -> bool:
         """Whether the settings allow session state. Each connection also looks for a pooler."""
         return self.listen and self.listen_database is None
+
+    @property
+    def uses_encryption(self) -> bool:
+        """Whether to encrypt what may quote any job's arguments, such as Celery's results."""
+        return bool(self.encryption_keys or self.encrypt)
 
     @property
     def unresponsive_after(self) -> timedelta:

@@ -16,7 +16,6 @@ from ..store.claim import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
 from .definition import JobDefinition
-from .django_tasks import DjangoTaskDefinition
 from .gates.keys import encoded_arguments, named_key
 from .privacy.encryption import decrypt_for_keys
 
@@ -34,11 +33,12 @@ def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
     """Return the row for one job name."""
     # Store no unique key for two kinds of jobs. With a key, the waiting job of a debounced
     # definition would swallow the newer arguments. And SQL doesn't know the names of a Django
-    # task's arguments, so all its jobs would get one key.
-    has_no_key = definition.debounce or isinstance(definition, DjangoTaskDefinition)
-    unique_by = None if has_no_key else definition.unique_by
+    # task's arguments, so all its jobs would get one key, and one group and tenant.
+    is_task = definition.is_django_task
+    unique_by = None if definition.debounce or is_task else definition.unique_by
+    group_by = () if is_task else definition.group_by
     defaults = definition.encoded_arguments("{}")
-    names = [*(unique_by or ()), *definition.group_by]
+    names = [*(unique_by or ()), *group_by]
     unique_for = None
     if definition.unique_for:
         unique_for = f"{definition.unique_for.total_seconds():f} s"
@@ -50,9 +50,9 @@ def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
         payload_version=definition.payload_version,
         unique_for=unique_for,
         unique_by=unique_by,
-        group_by=definition.group_by or None,
+        group_by=group_by or None,
         key_defaults=json.dumps({argument: defaults[argument] for argument in names}),
-        tenant_by=definition.tenant_by,
+        tenant_by=None if is_task else definition.tenant_by,
     )
 
 

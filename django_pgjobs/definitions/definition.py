@@ -146,9 +146,10 @@ class JobDefinition:
     #: Whether ``unique_by`` was left out, so that the key is built from all arguments.
     has_implied_key: bool = dataclasses.field(init=False, repr=False)
 
-    #: Whether it stands for a Celery task. Its arguments may then be as large as
-    #: MAX_STORED_PAYLOAD_BYTES even without a storage.
+    #: Whether it stands for a Celery task, or for one of Django's. The arguments of both may be as
+    #: large as MAX_STORED_PAYLOAD_BYTES even without a storage.
     is_foreign: ClassVar[bool] = False
+    is_django_task: ClassVar[bool] = False
     lifecycle: ClassVar[Lifecycle] = Lifecycle()
 
     def __post_init__(self) -> None:
@@ -186,9 +187,9 @@ class JobDefinition:
         # Validate the normalized options.
         _raise_first_problem(self, option_problems(self))
         object.__setattr__(self, "signature", signature)
-        _raise_first_problem(self, redact_problems(self, signature))
+        _raise_first_problem(self, redact_problems(self, self.call_signature))
         _raise_first_problem(self, tenant_by_problems(self))
-        _raise_first_problem(self, encrypt_problems(self, signature))
+        _raise_first_problem(self, encrypt_problems(self, self.call_signature))
         _raise_first_problem(self, hook_argument_problems(self))
         # Precompute what each enqueue and each attempt needs.
         object.__setattr__(self, "_defaults", self._key_defaults())

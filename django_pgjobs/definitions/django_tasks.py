@@ -11,13 +11,13 @@ import inspect
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, ClassVar
 
 from ..arguments.codec import TUPLE, split_tag
 from ..arguments.signatures import read_signature
 from ..arguments.task_arguments import ARGS, KWARGS, TASK_PAYLOAD_KEYS, is_wrapped, name_arguments
 from ..arguments.typed_text import format_input_text
-from ..exceptions import InvalidPayload
+from ..exceptions import InvalidHandler, InvalidPayload
 from .definition import JobDefinition
 
 
@@ -27,6 +27,15 @@ class DjangoTaskDefinition(JobDefinition):
 
     task_function: Callable[..., Any]
     takes_task_context: bool = False
+
+    is_django_task: ClassVar[bool] = True
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.has_implied_key:
+            raise InvalidHandler(
+                f"Invalid job {self.name!r}: a task's unique_for needs unique_by."
+            )
 
     @cached_property
     def _task_signature(self) -> inspect.Signature:
@@ -51,7 +60,7 @@ class DjangoTaskDefinition(JobDefinition):
         """The signature of the task's function, without the context."""
         return self._task_signature
 
-    @property
+    @cached_property
     def task_parameters(self) -> Sequence[str]:
         """The names of the task's positional parameters."""
         return [

@@ -23,8 +23,6 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..outcomes import Retry
-from ..store import failures
-from ..store.outages import is_unavailable
 from ..utils.parsing import Duration, convert_durations, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -43,7 +41,7 @@ RETRIED: Final[Exceptions] = (
     psycopg.InterfaceError,
 )
 
-#: Permanent errors: a retry would fail the same way.
+#: Permanent errors: a retry would fail the same way. A bug isn't one, because a deploy can fix it.
 DISCARDED: Final[Exceptions] = (
     UndecodablePayload,
     DeclarationError,
@@ -51,12 +49,6 @@ DISCARDED: Final[Exceptions] = (
     InvalidPayload,
     StepError,
     django.core.exceptions.ValidationError,
-    django.core.exceptions.FieldError,
-    django.core.exceptions.FieldDoesNotExist,
-    django.db.ProgrammingError,
-    django.db.NotSupportedError,
-    psycopg.ProgrammingError,
-    psycopg.NotSupportedError,
 )
 
 #: Permanent pydantic errors, listed by path because pydantic is optional.
@@ -67,12 +59,6 @@ _DISCARDED_OF_PYDANTIC: Final = frozenset(
         "pydantic.v1.error_wrappers.ValidationError",
     }
 )
-
-#: SQLSTATEs that are retried even though their exception class is permanent. A GRANT can fix one:
-#: insufficient privilege. A migration or pooler causes the rest: a stale cached plan; a missing or
-#: duplicate prepared statement.
-#: See https://www.postgresql.org/docs/current/errcodes-appendix.html
-_RETRIED_SQLSTATES: Final = frozenset({"42501", "0A000", "26000", "42P05"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,11 +151,6 @@ def is_retryable(
             is_retryable(leaf, retry_on=retry_on, discard_on=discard_on)
             for leaf in error.exceptions
         )
-    sqlstate = _sqlstate(error)
-    # A migration can create what is missing.
-    lacks_schema = any(sqlstate == kind.sqlstate for kind in failures.MISSING_SCHEMA)
-    if lacks_schema or sqlstate in _RETRIED_SQLSTATES or is_unavailable(error):
-        return True
     pydantic_errors = (
         kind for kind in type(error).__mro__ if _dotted_path(kind) in _DISCARDED_OF_PYDANTIC
     )
@@ -239,14 +220,6 @@ def _is_retried_by_class(
 
 def _dotted_path(kind: type) -> str:
     return f"{kind.__module__}.{kind.__qualname__}"
-
-
-def _sqlstate(error: BaseException) -> str | None:
-    # Django wraps psycopg's error, which becomes the cause.
-    for cause in (error, error.__cause__):
-        if isinstance(cause, psycopg.Error):
-            return cause.sqlstate
-    return None
 
 
 def _is_delay(value: object) -> bool:

@@ -26,6 +26,7 @@ from ..definitions.tenancy.keys import read_stored_tenant_key, resolve_tenant_ke
 from ..exceptions import StepError
 from ..schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_meta, read_meta_entry
 from ..shards import on_shard
+from ..utils.job_variable import job_variable
 from ..utils.parsing.tenants import TenantKey
 from . import cursors, encryption, persistence, results
 from . import output as outputs
@@ -116,8 +117,8 @@ class JobContext(BaseJobContext):
     _owns_process: bool = field(default=False, repr=False)
     # The handler has called keep_partial_work(), so its outcome counts despite a timeout.
     _keeps_partial_work: bool = field(default=False, repr=False)
-    # The payload has encrypted arguments.
-    _has_encrypted: bool = field(default=False, repr=False)
+    # The payload, if it has encrypted arguments.
+    _encrypted_payload: str | None = field(default=None, repr=False)
     # This attempt has saved a cursor or finished a step.
     _has_saved_progress: bool = field(default=False, repr=False)
     # The mail that a retry must not queue again. Read it with queued_mail().
@@ -153,6 +154,8 @@ class JobContext(BaseJobContext):
     _new_journal: Callable[[JobContext], journal.Journal] | None = field(
         default=None, repr=False, compare=False
     )
+    # The id of the thread or the asyncio task that runs the handler. Others are its branches.
+    _runner_id: int | None = field(default=None, repr=False, compare=False)
     # Whether the job had steps when it was claimed.
     _has_steps: bool = field(default=False, repr=False)
     # What the handler has passed to skip_unfinished_steps(): no names, or these.
@@ -231,8 +234,8 @@ class JobContext(BaseJobContext):
         """Declare that the handler may return without reaching steps that it has left unfinished.
 
         Call it before you end a workflow early on purpose. Otherwise the job is dead if a step
-        had failed or was postponed. A step that the handler does reach still runs. It never
-        blocks, so async code can call it too.
+        was interrupted or had failed. New steps may also begin before a skipped one. A step that
+        the handler does reach still runs. It never blocks, so async code can call it too.
 
         Args:
             names: Only these steps, such as one that a deploy has removed. Defaults to all.
@@ -375,7 +378,7 @@ class JobContext(BaseJobContext):
         """Whether the job's cancellation was requested, or this attempt lost its lease.
 
         If so, the handler should clean up and return. Its result is discarded. A step that sees
-        this is marked as stopped early, and runs again after a redrive.
+        this counts as having raised ``Cancel``, so it stores no result.
         """
         if self._relay:
             self._relay()
@@ -485,7 +488,7 @@ def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
 
 def encrypts_values(context: JobContext) -> bool:
     """Return whether the attempt's result, cursor, output and log are encrypted."""
-    return encryption.should_encrypt_values(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
+    return encryption.should_encrypt_values(context.name, context._encrypted_payload)  # noqa: SLF001
 
 
 def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:
@@ -510,7 +513,7 @@ for _name, _member in _ALIASES.items():
 _HIDDEN: Final = frozenset({*_ALIASES, "log", "outcome"})
 
 
-_running: ContextVar[JobContext | None] = ContextVar("pgjobs_running_job", default=None)
+_running: ContextVar[JobContext | None] = job_variable
 
 
 def set_running_job(context: JobContext | None) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from ..arguments.dict_order import describe_result_order, restore_order
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..conf import get_connection, get_settings
 from ..exceptions import LeaseLost
@@ -33,7 +34,8 @@ def _take_over_and_read(job_id: int, fence_token: int) -> Any:
     rows = take_cursor(get_connection(), job_id, fence_token)
     if not rows:
         raise _lease_lost_error(job_id, fence_token)
-    return json.loads(rows[0] or "null")
+    text, order = rows[0]
+    return restore_order(json.loads(text or "null"), order)
 
 
 def store_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = False) -> None:
@@ -48,12 +50,13 @@ def store_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = 
     text = encode_bounded(value, "cursor", limit, "that a cursor may take")
     if encrypts:
         text = _encrypt(job_id, json.loads(text), _take_over_and_read(job_id, fence_token))
-    if save_cursor(connection, job_id, fence_token, text):
+    order = describe_result_order(text)
+    if save_cursor(connection, job_id, fence_token, text, order):
         return
     # An attempt that has not read the cursor yet has to take it over first.
     if not take_cursor(connection, job_id, fence_token):
         raise _lease_lost_error(job_id, fence_token)
-    if not save_cursor(connection, job_id, fence_token, text):
+    if not save_cursor(connection, job_id, fence_token, text, order):
         raise _lease_lost_error(job_id, fence_token)
 
 

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ..arguments.payloads import unwrap_result
-from ..conf import get_settings
 from ..definitions.privacy.encryption import (
     CIPHERTEXT,
+    declared_names,
     decrypt_arguments,
     encrypt_arguments,
     encrypted_names,
@@ -36,18 +36,15 @@ _ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 _CELERY_PREFIX: Final = b"\xc1pgjobs-encrypted:"
 
 
-def encrypts_results() -> bool:
-    """Return whether there is a key to encrypt results with."""
-    return bool(get_settings().encryption_keys)
+def should_encrypt_values(job_name: str, encrypted_payload: str | None) -> bool:
+    """Return whether to encrypt a job's values, given its payload if that has tokens.
 
-
-def should_encrypt_values(job_name: str, *, has_encrypted: bool = False) -> bool:
-    """Return whether to encrypt a job's values.
-
-    ``has_encrypted`` means that its payload has encrypted arguments. That of an on_failure job
-    may, even if the job declares none, because it is inherited from the job that failed.
+    The payload of an on_failure job may have declared ones even if the job declares none, because
+    it is inherited from the job that failed.
     """
-    return encrypts_results() and (has_encrypted or job_may_have_secrets(job_name))
+    if job_may_have_secrets(job_name):
+        return True
+    return encrypted_payload is not None and bool(declared_names(json.loads(encrypted_payload)))
 
 
 def is_ciphertext(stored: Any) -> bool:

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from ..exceptions import EventRefused
+from ..outcomes import ERRORS_AND_OUTCOMES
 from ..schema.faults import Fault
 
 _MARK: Final = "_pgjobs_fault"
@@ -40,7 +41,7 @@ def blaming(fault: Fault) -> Iterator[None]:
     """
     try:
         yield
-    except Exception as error:
+    except ERRORS_AND_OUTCOMES as error:
         blame(error, fault)
         raise
 

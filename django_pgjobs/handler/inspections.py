@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ..conf import get_settings
 from ..definitions.privacy.encryption import decrypt_arguments, encrypt_arguments
 from ..exceptions import EncryptionKeyMissing, UndecodablePayload
+from .steps.values import job_may_have_secrets
 
 if TYPE_CHECKING:
     from ..models import ActiveJob
@@ -39,9 +40,9 @@ class Inspection:
 def encode_inspection(
     stack: str, log: str | None, *, job_name: str, tenant_id: int
 ) -> dict[str, Any]:
-    """Return what a worker stores. The log may quote arguments, so it is encrypted if possible."""
+    """Return what a worker stores. The log may quote arguments, so it may be encrypted."""
     values = {"stack": stack, _LOG: log}
-    if log is None or not get_settings().encryption_keys:
+    if log is None or not (get_settings().uses_encryption or job_may_have_secrets(job_name)):
         return values
     return encrypt_arguments(values, [_LOG], job_name=job_name, tenant_id=tenant_id)
 

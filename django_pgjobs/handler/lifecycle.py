@@ -22,10 +22,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from asgiref.sync import sync_to_async
 
+from ..exceptions import StepOrderError
 from ..outcomes import find_suspension
+from ..schema.faults import Fault
 from ..states import Outcome
 from . import shutdowns
-from .steps import unreached
+from .steps import unreached, unread
 
 if TYPE_CHECKING:
     from ..definitions.definition import JobDefinition
@@ -60,6 +62,8 @@ class Lifecycle:
         # In a replay, check that the handler hasn't returned before a step that is unfinished.
         if context.claims > 1 and self._may_have_missed_step(context, error):
             unreached.report_unreached_steps(context)
+        if _completes_workflow(context, error):
+            unread.log_unread_messages(context)
         if error is not None and not self.is_external:
             # If a stop signal may have caused the error, give it time to reach the worker too.
             shutdowns.wait_for_stop_signal(context, error)
@@ -70,6 +74,8 @@ class Lifecycle:
             await context._journal.asettle(error)
         if context.claims > 1 and self._may_have_missed_step(context, error):
             await sync_to_async(unreached.report_unreached_steps)(context)
+        if _completes_workflow(context, error):
+            await sync_to_async(unread.log_unread_messages)(context)
         # Use a thread only if there is something to wait for.
         if (
             error is not None
@@ -105,6 +111,10 @@ class Lifecycle:
         if context._has_unreached_step:  # noqa: SLF001
             # Skip the on_failure job, which would undo the work that the handler has finished.
             ending = replace(ending, runs_hook=False)
+        if isinstance(context._step_error, StepOrderError):
+            # A deploy can heal the job, whatever its retry policy says. Its service isn't to
+            # blame, and its hook would undo work that has succeeded.
+            return replace(ending, may_retry=True, fault=Fault.SITE, runs_hook=False)
         if (journal := context._journal) is None:
             return ending
         # The circuit breaker counts each finished step as a success.
@@ -150,3 +160,10 @@ class Lifecycle:
         """Cancel the running async steps after all. Call this in the handler's event loop."""
         if context._journal is not None:
             context._journal.abort()
+
+
+def _completes_workflow(context: JobContext, error: BaseException | None) -> bool:
+    """Return whether a handler that has called a step or a wait has returned in time."""
+    if error is not None or context._journal is None:
+        return False
+    return not (context._has_seen_stop or context._journal.has_timed_out())

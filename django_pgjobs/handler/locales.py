@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from datetime import UTC, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from datetime import timezone as fixed_offset
-from typing import Any
+from typing import Any, NoReturn
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from django.conf import settings
 from django.utils import timezone, translation
@@ -27,12 +29,45 @@ def describe_locale() -> dict[str, Any]:
     if not may_have_zone:
         return entries
     zone: tzinfo = timezone.get_current_timezone()
-    name = "UTC" if zone is UTC else getattr(zone, "key", None)
-    if name is not None and name != settings.TIME_ZONE:
+    name = _find_name(zone)
+    if name is None:
+        # Of a zone without a name, only the present offset can be stored.
+        now = datetime.now(zone)
+        offset = now.utcoffset() or timedelta(0)
+        entries[ACTIVE_ZONE] = [offset.total_seconds(), now.tzname() or now.strftime("%z")]
+    elif name != settings.TIME_ZONE:
         entries[ACTIVE_ZONE] = name
-    elif name is None and isinstance(zone, fixed_offset):
-        entries[ACTIVE_ZONE] = [zone.utcoffset(None).total_seconds(), zone.tzname(None)]
     return entries
+
+
+def _find_name(zone: tzinfo) -> str | None:
+    """Return the IANA name of a zone from zoneinfo, pytz or dateutil."""
+    if zone is UTC:
+        return "UTC"
+    if name := getattr(zone, "key", None) or getattr(zone, "zone", None):
+        return str(name)
+    # dateutil knows only the path of the zone's file, which is relative if that is its own copy.
+    name = str(getattr(zone, "_filename", "")).rpartition("/zoneinfo/")[2]
+    return name if re.fullmatch(r"\w[\w/+-]*", name) else None
+
+
+class _MissingZone(tzinfo):
+    """Stands in for a zone that this machine lacks, so that only a job that uses it fails."""
+
+    def __init__(self, key: str) -> None:
+        self.key = key
+
+    def utcoffset(self, _instant: datetime | None) -> NoReturn:
+        raise ZoneInfoNotFoundError(
+            f"This job was enqueued in the time zone {self.key}, which this worker lacks. "
+            "Install or upgrade the tzdata package."
+        )
+
+    dst = utcoffset
+
+    def tzname(self, instant: datetime | None) -> str:
+        # Django asks without a time for the name of the zone.
+        return self.key if instant is None else self.utcoffset(instant)
 
 
 @contextmanager
@@ -51,9 +86,12 @@ def activate_locale(meta: str) -> None:
         timezone.activate(_read_zone(zone))
 
 
-def _read_zone(stored: str | list[Any]) -> str | tzinfo:
+def _read_zone(stored: str | list[Any]) -> tzinfo:
     """Read a zone's IANA name, or the seconds and the label of a fixed offset."""
     if isinstance(stored, str):
-        return stored
+        try:
+            return ZoneInfo(stored)
+        except ZoneInfoNotFoundError:
+            return _MissingZone(stored)
     seconds, label = stored
     return fixed_offset(timedelta(seconds=seconds), label)

@@ -23,8 +23,8 @@ def is_private_job(job_name: str) -> bool:
 
 
 def is_private_attempt(context: JobContext) -> bool:
-    """Like ``is_private_job``, but also if older code has encrypted the job's row."""
-    return context._has_encrypted or is_private_job(context.name)  # noqa: SLF001
+    """Like ``is_private_job``, but also if the job's row has a secret or was encrypted earlier."""
+    return bool(context._encrypted_payload) or is_private_job(context.name)  # noqa: SLF001
 
 
 @lru_cache(maxsize=1)

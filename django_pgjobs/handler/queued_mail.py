@@ -1,8 +1,8 @@
 """Remember the mail that a job's failed attempts have queued, so that a retry doesn't repeat it.
 
-An attempt collects a *digest* of each mail that it commits: see mail/repeats.py. If it fails, the
-statement that records the failure stores the digests in the job's meta, for the next claim only.
-So the job starts over after any attempt that stores none, such as one that has crashed.
+An attempt collects the *digest* and the id of each mail that it commits: see mail/repeats.py. If
+it fails, the statement that records the failure stores them in the job's meta, for the next claim
+only. So the job starts over after any attempt that stores none, such as one that has crashed.
 
 Whenever in doubt, we forget: a repeated mail does less harm than a lost one.
 """
@@ -12,10 +12,11 @@ from __future__ import annotations
 import json
 import threading
 import time
-from collections import Counter
+from collections import defaultdict, deque
 from collections.abc import Iterable
+from dataclasses import dataclass
 from datetime import timedelta
-from itertools import count
+from itertools import starmap, zip_longest
 from typing import TYPE_CHECKING, Final
 
 from ..schema.job_meta import QUEUED_MAIL, read_meta_entry
@@ -27,24 +28,40 @@ if TYPE_CHECKING:
 #: After a longer pause, an equal mail is a new notice, as in daily payment reminders.
 LONGEST_PAUSE: Final = timedelta(hours=6)
 
+#: What is stored has only letters, because an erasure by a number would find some by chance.
+WITHOUT_DIGITS: Final = str.maketrans("0123456789", "ghijklmnop")
+_WITH_DIGITS: Final = {letter: digit for digit, letter in WITHOUT_DIGITS.items()}
+
 _lock: Final = threading.Lock()
+
+
+@dataclass(eq=False, slots=True)
+class MailCopy:
+    """A committed mail. ``job_id`` is 0 if it wasn't stored, and no digest means forgotten."""
+
+    digest: str
+    job_id: int
 
 
 class QueuedMail:
     """The mail of an attempt, and of the failed attempts before it. Thread-safe.
 
     Attributes:
-        digests: One for each committed mail. Equal mails have one each.
+        copies: One for each committed mail. Equal mails have one each.
     """
 
-    def __init__(self, earlier: Iterable[str] = ()) -> None:
-        self.digests = list(earlier)
-        self._earlier_copies = Counter(self.digests)
-        self._sends = {digest: count(1) for digest in self._earlier_copies}
+    def __init__(self, earlier: Iterable[MailCopy] = ()) -> None:
+        self.copies = list(earlier)
+        self._unmatched = defaultdict[str, deque[MailCopy]](deque)
+        for copy in self.copies:
+            self._unmatched[copy.digest].append(copy)
 
-    def count_as_repeat(self, digest: str) -> bool:
-        """Count a send, and return whether earlier attempts have queued that many equal mails."""
-        return digest in self._sends and next(self._sends[digest]) <= self._earlier_copies[digest]
+    def match(self, digest: str) -> MailCopy | None:
+        """Return an equal mail of an earlier attempt. Each is returned only once."""
+        try:
+            return self._unmatched[digest].popleft() if digest in self._unmatched else None
+        except IndexError:
+            return None
 
 
 @uninterruptible
@@ -52,7 +69,7 @@ def queued_mail(context: JobContext) -> QueuedMail:
     """Return the attempt's record, created on first use."""
     with _lock:
         if context._queued_mail is None:  # noqa: SLF001
-            context._queued_mail = QueuedMail(_read_earlier_digests(context))  # noqa: SLF001
+            context._queued_mail = QueuedMail(_read_earlier_mail(context))  # noqa: SLF001
         return context._queued_mail  # noqa: SLF001
 
 
@@ -67,17 +84,24 @@ def mail_to_store(context: JobContext) -> str | None:
     """Return the entry for the job's meta as JSON, or None if there is no mail to remember."""
     # This takes no lock, because it also runs for a handler that is stuck.
     record = context._queued_mail  # noqa: SLF001
-    digests = _read_earlier_digests(context) if record is None else record.digests
-    if not digests:
+    copies = _read_earlier_mail(context) if record is None else record.copies
+    if not (copies := [copy for copy in copies if copy.digest]):
         return None
-    entry = {"claim": context.claims, "at": int(time.time()), "digests": " ".join(digests)}
+    entry = {
+        "claim": context.claims,
+        "at": int(time.time()),
+        "digests": " ".join(copy.digest for copy in copies),
+        "jobs": " ".join(str(copy.job_id) for copy in copies).translate(WITHOUT_DIGITS),
+    }
     return json.dumps(entry)
 
 
-def _read_earlier_digests(context: JobContext) -> list[str]:
-    """Return the digests that the previous claim has stored, unless that was too long ago."""
+def _read_earlier_mail(context: JobContext) -> list[MailCopy]:
+    """Return the mail that the previous claim has stored, unless that was too long ago."""
     entry = read_meta_entry(context._meta, QUEUED_MAIL)
     if entry is None or entry["claim"] != context.claims - 1:
         return []
-    is_recent = time.time() - entry["at"] < LONGEST_PAUSE.total_seconds()
-    return str(entry["digests"]).split() if is_recent else []
+    if time.time() - entry["at"] >= LONGEST_PAUSE.total_seconds():
+        return []
+    job_ids = map(int, entry.get("jobs", "").translate(_WITH_DIGITS).split())
+    return list(starmap(MailCopy, zip_longest(entry["digests"].split(), job_ids, fillvalue=0)))

@@ -154,10 +154,14 @@ class _ParentWithoutResult(EndedParent):
         # This always raises, because there is a reason.
         raise_if_not_stored(self.id, reason)
 
+    @property
+    def has_result(self) -> bool:
+        return False
+
     # The inherited versions of these methods would read the result.
 
     def __repr__(self) -> str:
-        return f"<EndedParent {self.id} {self.name}: completed, result not stored>"
+        return f"<EndedParent {self.id} {self.name}: {self.status}, result not stored>"
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _ParentWithoutResult) and self._arguments == other._arguments
@@ -186,6 +190,33 @@ class _ParentWithMisfit(_ParentWithoutResult):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (*self._arguments, self._data)
+
+
+class _UnsuccessfulChild(_ParentWithoutResult):
+    """An awaited job that is dead or cancelled. None as its result could pass for a success."""
+
+    def __init__(self, job_id: JobId, name: str, status: str, error: str | None) -> None:
+        super().__init__(job_id, name, status)
+        object.__setattr__(self, "status", status)
+        object.__setattr__(self, "error", error)
+
+    @property
+    def result(self) -> Any:
+        raise ResultNotStored(
+            f"Job {self.id} is {self.status}, so it has no result. Check has_result first."
+        )
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (*self._arguments, self.error)
+
+
+def decode_child(
+    job_id: JobId, name: str, status: str, stored: Any, error: str | None
+) -> EndedParent:
+    """Like ``decode_parent``, for a wait. Reading the result raises unless there is one."""
+    if status != "completed":
+        return _UnsuccessfulChild(job_id, name, status, error)
+    return decode_parent(job_id, name, status, stored, error)
 
 
 def decode_parent(

@@ -14,6 +14,7 @@ from contextlib import suppress
 from time import sleep
 from typing import TYPE_CHECKING, Final
 
+from ..outcomes import ERRORS_AND_OUTCOMES
 from .errors import error_chain
 from .free_retries import SHUTDOWN, next_free_retry
 
@@ -63,7 +64,11 @@ def wait_for_stop_signal(context: JobContext, error: BaseException) -> None:
 def signal_exit_codes(context: JobContext, error: BaseException) -> set[int]:
     """Return the exit codes that point to a signal, for a failed job that may run again."""
     was_told_to_stop = context._stop_reason or context._is_cut_short
-    if context.max_attempts == 1 or was_told_to_stop or not issubclass(type(error), Exception):
+    if (
+        context.max_attempts == 1
+        or was_told_to_stop
+        or not issubclass(type(error), ERRORS_AND_OUTCOMES)
+    ):
         return set()
     codes = {code for read in exit_code_readers for code in read(context)}
     # Inspecting an exception runs the project's code.

@@ -47,9 +47,9 @@ class HandlerTransaction:
     _has_returned: bool = False
 
     @contextmanager
-    def open(self) -> Iterator[None]:
-        """Run the block in the transaction, at the project's isolation level."""
-        alias = self.context.database
+    def open(self, alias: str | None = None) -> Iterator[None]:
+        """Run the block in a transaction, on the job's database unless ``alias`` names another."""
+        alias = alias or self.context.database
         # Inside a test's transaction, the hooks run later or never.
         is_outermost = not connections[alias].in_atomic_block
         # The warning ends before the commit, because a commit hook may write to any database.

@@ -27,7 +27,7 @@ from django.db import Error as DatabaseError
 from django.db import connections, transaction
 from django.views.decorators.debug import sensitive_variables
 
-from .. import JobRequest, PreparedJob, enqueue_many
+from .. import EnqueuedJob, JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
 from ..producer.enqueueing import enqueue_on_callers_shards, enqueue_one
@@ -50,7 +50,7 @@ class EmailBackend(BaseEmailBackend):
     """Enqueues a job for each message, in the current transaction.
 
     When a job is retried within six hours of an error, a message that its failed attempts have
-    committed counts as sent, and isn't enqueued again.
+    committed counts as sent, unless it was cancelled or has expired unsent.
 
     Args:
         fail_silently: log a failure to enqueue, instead of raising it.
@@ -111,8 +111,7 @@ class EmailBackend(BaseEmailBackend):
                 for message in messages
             ]
             new_mail = NewMail(messages, jobs, self._using)
-            if new_mail.jobs:
-                self._query(lambda: self._insert(new_mail))
+            self._query(lambda: new_mail.enqueue(self._insert))
         except (DatabaseError, EnqueueError):
             if not self.fail_silently:
                 raise
@@ -120,16 +119,14 @@ class EmailBackend(BaseEmailBackend):
             return 0
         return len(jobs)
 
-    def _insert(self, new_mail: NewMail) -> None:
+    def _insert(self, jobs: list[PreparedJob]) -> list[EnqueuedJob]:
         if self.fail_silently and get_settings().shards:
             # enqueue_many() may refuse mail for another shard than that of the open transaction,
             # and with fail_silently the caller wouldn't notice.
-            enqueue_on_callers_shards([job.row for job in new_mail.jobs])
-        elif len(new_mail.jobs) == 1 and not _may_need_savepoint():
-            enqueue_one(new_mail.jobs[0].row)
-        else:
-            enqueue_many(new_mail.jobs)
-        new_mail.remember_on_commit()
+            return enqueue_on_callers_shards([job.row for job in jobs])
+        if len(jobs) == 1 and not _may_need_savepoint():
+            return [enqueue_one(jobs[0].row)]
+        return enqueue_many(jobs)
 
     def _query(self, function: Callable[[], _T]) -> _T:
         """Call a function that uses the database, also from an event loop."""

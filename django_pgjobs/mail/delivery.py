@@ -34,6 +34,7 @@ from ..definitions.integrations import with_worker_stages
 from ..handler.errors import set_fingerprint_stem
 from ..handler.faults import blame
 from ..models import ActiveJob, JobAttempt, JobWorker, Limit
+from ..outcomes import ERRORS_AND_OUTCOMES
 from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB, UNCONFIRMED_MAIL
 from ..store.execute import JobId
@@ -135,7 +136,7 @@ def send_email(
             _share_connection(context, session, len(recipients))
         try:
             is_sent = _deliver(context, content, session)
-        except Exception as error:
+        except ERRORS_AND_OUTCOMES as error:
             # Throttling, a full mailbox, a refused sender or a domain that hangs is no outage.
             if (
                 isinstance(error, MessageRejected)
@@ -201,7 +202,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
     """
     message = StoredMessage(content)
     backend = session.backend
-    error: Exception | None = None
+    error: BaseException | None = None
     count = 0
     backend.fail_silently = False
     disable_client_retries(backend)
@@ -213,7 +214,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
             count = backend.send_messages([message])
             # Raise if the backend sent nothing because it missed an attribute that wasn't queued.
             message.raise_if_skipped_for_dropped(count)
-        except Exception as caught:
+        except ERRORS_AND_OUTCOMES as caught:
             error = caught
     finally:
         # Save which recipients have the message. Even a timeout or a shutdown must not lose what
@@ -267,7 +268,7 @@ def _open(session: Session, message: StoredMessage) -> None:
             ]
 
 
-def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
+def _fail(context: JobContext, error: BaseException, *, may_be_sent: bool) -> NoReturn:
     """Raise what a failed send calls for: a retry, or a rejection that ends the job.
 
     ``may_be_sent`` means that the send is unanswered, so a retry may deliver another copy.
@@ -286,7 +287,7 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
     raise error
 
 
-def _reject(text: str, fingerprint: str, cause: Exception | None) -> NoReturn:
+def _reject(text: str, fingerprint: str, cause: BaseException | None) -> NoReturn:
     """Raise MessageRejected, with a fingerprint that starts like this one.
 
     It says how much mail the rejection affects, from one unknown address to all mail.

@@ -71,6 +71,10 @@ _WRONG_KEY: Final = re.compile(r"invalid.api.key|api key is invalid", re.IGNOREC
 _STATUS: Final = re.compile(r"(?<![\d.])5\.\d\.\d+(?!\.?\d)")
 _BAD_ADDRESS: Final = frozenset({"5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10"})
 
+#: The codes for a sender's address with bad syntax, and for a message that is too large.
+_BAD_MESSAGE: Final = frozenset({"5.1.7", "5.2.3", "5.3.4"})
+_TOO_LARGE: Final = 552
+
 #: Some servers, such as Exim, send no enhanced status code, only words like these.
 _UNKNOWN_USER: Final = re.compile(
     r"(no such|unknown) (user|mailbox|recipient)|user unknown|unroute?able address"
@@ -107,10 +111,10 @@ FINGERPRINTS: Final = {
 }
 
 
-def is_permanent(error: Exception) -> bool:
+def is_permanent(error: BaseException) -> bool:
     """Return whether the error rejects the message itself, so that a retry can't help."""
     if isinstance(error, smtplib.SMTPSenderRefused | smtplib.SMTPDataError):
-        return error.smtp_code in _PERMANENT_SMTP and not _is_about_account(error.smtp_error)
+        return _blames_message(error.smtp_code, error.smtp_error)
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         return all(_rejects_recipient(*reply) for reply in error.recipients.values())
     response: Any = getattr(error, "response", None)
@@ -124,6 +128,27 @@ def is_permanent(error: Exception) -> bool:
     return type(error).__name__ in _PERMANENT_ERROR_NAMES
 
 
+def _blames_message(code: int, reply: bytes | str) -> bool:
+    """Return whether a reply to MAIL FROM or DATA is about the message's size, form or address.
+
+    Any other may be about the sender's limits, which each provider reports in its own words.
+    """
+    if code not in _PERMANENT_SMTP or _is_about_account(reply):
+        return False
+    if status := _read_status(reply):
+        return status in _BAD_MESSAGE or status.startswith("5.6.") or _is_unknown_address(reply)
+    return code == _TOO_LARGE or _is_unknown_address(reply)
+
+
+def _is_unknown_address(reply: bytes | str) -> bool:
+    return _scope_of_reply(reply) is Scope.UNKNOWN_ADDRESS
+
+
+def _read_status(reply: bytes | str) -> str:
+    """Return a reply's enhanced status code, or an empty string."""
+    return str(next(iter(_STATUS.findall(_words_of(reply))), ""))
+
+
 def _rejects_recipient(code: int, reply: bytes) -> bool:
     # The account that a reply speaks of may be the recipient's.
     if _scope_of_reply(reply) is Scope.ANY_MAIL and _is_about_account(reply):
@@ -132,7 +157,7 @@ def _rejects_recipient(code: int, reply: bytes) -> bool:
     return code in _PERMANENT_SMTP - {552}
 
 
-def scope_of_error(error: Exception) -> Scope:
+def scope_of_error(error: BaseException) -> Scope:
     """Return the widest scope among the refusals that a backend has raised."""
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         replies = (reply for _code, reply in error.recipients.values())
@@ -152,7 +177,7 @@ def scope_of_statuses(statuses: Iterable[str]) -> Scope:
 def _scope_of_reply(reply: bytes | str) -> Scope:
     """Return what an SMTP server's refusal of a recipient may apply to."""
     text = _words_of(reply)
-    status = next(iter(_STATUS.findall(text)), "")
+    status = _read_status(reply)
     if status in _BAD_ADDRESS and "sender" not in text:
         return Scope.UNKNOWN_ADDRESS
     # 5.2 is about the mailbox, which may be full or disabled, and 5.0 says nothing.
@@ -172,7 +197,7 @@ def _words_of(reply: bytes | str) -> str:
     return _ADDRESS.sub("", text[:_LONGEST_REPLY]).lower()
 
 
-def is_throttled_or_refused(error: Exception) -> bool:
+def is_throttled_or_refused(error: BaseException) -> bool:
     """Return whether the provider works, but throttles, or refuses this message or its sender.
 
     That is no sign of an outage, so its breaker stays closed.
@@ -215,7 +240,7 @@ def read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str]
     return [address for address in statuses if address not in refused], refused
 
 
-def is_unanswered(message: Any, error: Exception) -> bool:
+def is_unanswered(message: Any, error: BaseException) -> bool:
     """Return whether an API may have the message: its reply was late, cut off or unreadable."""
     response = _response_to(message)
     if getattr(response, "ok", False) or _ses_status(response) == HTTPStatus.OK:
@@ -245,7 +270,7 @@ def _response_to(message: Any) -> Any:
     return getattr(getattr(message, "anymail_status", None), "esp_response", None)
 
 
-def _ses_code(error: Exception) -> str | None:
+def _ses_code(error: BaseException) -> str | None:
     """Return the code of an error from Amazon SES, or None for any other error."""
     response = getattr(error, "response", None)
     if isinstance(response, dict) and "Error" in response:

@@ -8,7 +8,7 @@ from email.message import Message
 from typing import Any, Final
 
 from django.core.mail import EmailMessage
-from django.utils.encoding import force_bytes
+from django.utils.functional import Promise
 
 from ..exceptions import InvalidPayload, PayloadTooLarge
 
@@ -55,8 +55,10 @@ def check_size(message: EmailMessage, limit: int) -> None:
 
 def _read_contents(part: Any) -> Iterator[bytes]:
     """Yield the bodies and attachments of a message or of a part, also of attached messages."""
-    if isinstance(part, str | bytes):
-        yield force_bytes(part, errors="replace")
+    if isinstance(part, bytes | bytearray | memoryview):
+        yield bytes(part)
+    elif isinstance(part, str | Promise):
+        yield str(part).encode(errors="replace")
     elif isinstance(part, Message):
         for leaf in part.walk():
             yield from _read_contents(leaf.get_payload(decode=True))

@@ -56,6 +56,7 @@ from .. import signals
 from ..conf import PgJobsSettings, first_shard
 from ..definitions.registry import Registry
 from ..definitions.schedules.slots import Defaults
+from ..outcomes import ERRORS_AND_OUTCOMES
 from ..shards import on_shard
 from ..store.connections.lending import borrow_instead_of
 from ..store.connections.sessions import (
@@ -67,6 +68,7 @@ from ..store.connections.sessions import (
 )
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
+from ..store.outage_log import Outage, describe
 from ..store.outages import is_transient, is_unavailable
 from .bloat.epochs import EpochKeeper
 from .bloat.reindexer import STATEMENT_TIMEOUT, Reindexer
@@ -178,22 +180,16 @@ class Maintainer:
     def run(self) -> None:
         """Run the services until ``stop`` is called."""
         logger.info("%s started: process=%s", self.log_name, self._leader_id)
-        failures = 0
+        outage = Outage(f"Maintenance of {self._session.alias!r} failed, will retry", logger)
         while not self._stopping.is_set():
             self.progress += 1
             try:
                 pause = self._run_pass()
-                failures = 0
+                outage.end()
             except psycopg.Error as error:
-                logger.warning(
-                    "Maintenance failed, will retry: %s database=%s",
-                    _first_line(error),
-                    self._session.alias,
-                )
                 self._session.note_error(error)
                 self._is_leader = False
-                failures += 1
-                pause = _backoff(failures, _LONGEST_RETRY)
+                pause = _backoff(outage.note(error), _LONGEST_RETRY)
             self._stopping.wait(pause)
         self._resign()
         logger.info("%s stopped: process=%s", self.log_name, self._leader_id)
@@ -275,9 +271,7 @@ class Maintainer:
                 raise
             # One locked table must not stop the services that don't use it.
             self._session.note_error(error)
-            logger.warning(
-                "Cannot look for work, so all services will run: %s", _first_line(error)
-            )
+            logger.warning("Cannot look for work, so all services will run: %s", describe(error))
 
     def _find_next_run_time(self, name: str) -> float:
         """Return when a service runs next: after its interval, or later if it is asleep."""
@@ -322,7 +316,7 @@ class Maintainer:
                 self._retry_soon(service)
             else:
                 del self._failures[service.name]
-        except Exception as error:
+        except ERRORS_AND_OUTCOMES as error:
             self._work_probe.wake(service.name)
             if not (isinstance(error, psycopg.Error) and is_transient(error)):
                 logger.exception("The maintenance service %r failed", service.name)
@@ -338,7 +332,7 @@ class Maintainer:
             logger.warning(
                 "The maintenance service %r failed, will retry: %s",
                 service.name,
-                _first_line(error),
+                describe(error),
             )
 
     def _retry_soon(self, service: MaintenanceService) -> None:
@@ -449,11 +443,6 @@ def list_services(settings: PgJobsSettings, registry: Registry) -> list[Maintena
 
 def _backoff(failures: int, longest: float) -> float:
     return min(_RETRY * 2.0 ** min(failures - 1, 10), longest)
-
-
-def _first_line(error: psycopg.Error) -> str:
-    """Return only the first line of an error: the others may contain row data."""
-    return str(error).partition("\n")[0]
 
 
 def _new_reindexer(settings: PgJobsSettings) -> Reindexer:

@@ -220,7 +220,11 @@ def count_endings(
         add_statistics(connection, statistics, release=release_or_checksum())
     ends = Counter((attempt.queue_name, attempt.status) for attempt in reaped)
     minutes = [
-        MinuteCount(queue, failed=ends[queue, JobStatus.FAILED], dead=ends[queue, JobStatus.DEAD])
+        MinuteCount(
+            queue,
+            failed=ends[queue, JobStatus.FAILED] + ends[queue, JobStatus.PENDING],
+            dead=ends[queue, JobStatus.DEAD],
+        )
         for queue in sorted({queue for queue, _status in ends})
     ]
     if minutes:

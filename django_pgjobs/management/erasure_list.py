@@ -53,6 +53,8 @@ _REFORMATTED_ID: Final = re.compile(r"\d+[.,]00?|\d[.,]\d+E\+\d+", re.I)
 _ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
 _DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:[HQ]?\d\d?[./-]){0,2}(?:19|20)\d\d")
 
+_DELIMITERS: Final = ",;\t"
+
 #: A delimiter as a spreadsheet writes it. The comma in "Lee, Ann" is followed by a space.
 _DELIMITER: Final = re.compile(r"[;\t]|,\S")
 
@@ -112,9 +114,22 @@ def parse_erasure_list(
     for number in range(min(headings, default=0)):
         if number in entries and number in unconfirmed and "@" not in texts[number]:
             raise _refuse_lines({number: "is above the heading"})
+    # So may a first line that is set apart, in any language.
+    if (title := _find_set_apart(lines, texts)) in entries and title in unconfirmed:
+        raise _refuse_lines({title: "is above an empty row"})
     if not (entries or may_be_empty):
         raise CommandError("Standard input has no text to erase.")
     return ErasureList(entries, skipped, confirmed)
+
+
+def _find_set_apart(lines: list[str], texts: dict[int, str]) -> int:
+    """Return the first line's number if it has words, and the only gap follows it. Else 0."""
+    first = min(texts, default=0)
+    last = max(texts, default=0)
+    gaps = [number for number in texts if number < last and not lines[number].strip(',;\t "')]
+    return (
+        first if gaps == [first] and not (_is_address(texts[first]) or _is_id(texts[first])) else 0
+    )
 
 
 def _refuse_lines(problems: dict[int, str]) -> CommandError:
@@ -135,9 +150,15 @@ def _refuse_columns(number: int) -> CommandError:
 
 
 def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
-    """Yield the number and the text of each line that isn't empty."""
-    for number, line in enumerate(lines, 1):
+    """Yield the first line's number and the text of each row that isn't empty."""
+    # A cell with a line break is recognized only with the file's own delimiter.
+    for number, line in min((_split_rows(lines, mark) for mark in _DELIMITERS), key=len).items():
         cells = _split_cells(line)
+        is_unread = cells == [line.strip()]
+        if is_unread and ("\n" in line or (line.lstrip()[:1] == '"' and line.count('"') % 2)):
+            raise CommandError(
+                f"Line {number} has a quote that isn't closed. Nothing was changed."
+            )
         if len(cells) == 1:
             yield number, cells[0]
         elif any(map(_HEADING.fullmatch, cells)):
@@ -145,6 +166,20 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
         elif cells:
             # Keep the line whole: it may be one value with a comma, such as "Lee, Ann".
             yield number, line.strip()
+
+
+def _split_rows(lines: list[str], delimiter: str) -> dict[int, str]:
+    """Return the text of each CSV row, by the number of its first line."""
+    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+    rows = {}
+    start = 0
+    try:
+        for _cells in reader:
+            rows[start + 1] = "\n".join(lines[start : reader.line_num])
+            start = reader.line_num
+    except csv.Error as error:
+        raise CommandError(f"Line {start + 1} is not CSV: {error}. Nothing was changed.") from None
+    return rows
 
 
 def _parse_person(number: int, text: str) -> Person:
@@ -159,7 +194,7 @@ def _parse_person(number: int, text: str) -> Person:
 def _split_cells(line: str) -> list[str]:
     """Return a line's nonblank cells, split at the first delimiter that gives several."""
     cells = [line]
-    for delimiter in ",;\t":
+    for delimiter in _DELIMITERS:
         with suppress(csv.Error):
             if len(cells) == 1:
                 cells = next(csv.reader([line.strip()], delimiter=delimiter, strict=True))
@@ -167,11 +202,13 @@ def _split_cells(line: str) -> list[str]:
 
 
 def _split_values(text: str) -> Iterator[Person]:
-    """Yield the values that a line may consist of: its address, and the cells of a row."""
+    """Yield the values that a line may consist of: its address, cells, and a cell's lines."""
     address = EMAIL_ADDRESS.search(text)
     values = {address[0]} if address else set()
-    if address or _DELIMITER.search(text):
-        values.update(_split_cells(text))
+    cells = _split_cells(text)
+    if address or _DELIMITER.search(text) or any(map(_is_id, cells)):
+        values.update(cells)
+    values.update(map(str.strip, text.split("\n")))
     for value in values - {text}:
         # Skip what can't be a person's data, such as a text that is too short.
         with suppress(OperationError):
@@ -198,13 +235,18 @@ class ListReview:
 
     def check_columns(self) -> None:
         """Refuse a line that matches nothing as a whole, if one of its values does."""
-        # Such a line has several columns, as in "Ann Lee,1042" or "Ann Lee ann@example.com".
+        # Such a line has several columns, as in "Ann Lee, 1042" or "Ann Lee ann@example.com".
         values = {
             (number, index): person
             for number in self.unmatched
             for index, person in enumerate(_split_values(self._list.entries[number].text or ""))
         }
         for (number, _index), matches in self._find_matches(values).items():
+            if matches and "\n" in (self._list.entries[number].text or ""):
+                raise CommandError(
+                    f"The cell on line {number} matches nothing, but one of its lines does. "
+                    "Nothing was changed. Remove the cell, or keep only what names the person."
+                )
             if matches:
                 raise _refuse_columns(number)
 

@@ -58,9 +58,9 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         actor: the user to record in the audit log.
     """
 
-    verb: ClassVar[str]
+    verb: str
     filters: ClassVar[tuple[str, ...]] = ("job", "queue", "tenant", "status", "since", "until")
-    question: ClassVar[str] = ""
+    question: str = ""
     actor: SystemActor
 
     def add_arguments(self, parser: ArgumentParser) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from django.apps import apps
 from django.core.management.base import CommandError
-from django.db import router
+from django.db import DEFAULT_DB_ALIAS, router
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models import Model
 
@@ -78,12 +78,53 @@ def find_clashing_models(alias: str, names: Collection[str]) -> list[str]:
     ]
 
 
-def clash_error(clashes: Iterable[str]) -> CommandError:
-    """Return the error that stops ``migrate``."""
+def clash_error(
+    connection: BaseDatabaseWrapper, clashes: Iterable[str], *, is_initial: bool
+) -> CommandError:
+    """Return the error that stops ``migrate``, because what a migration creates exists."""
+    lacking = _list_missing_columns(connection)
+    unlisted = "The tables of django_pgjobs exist, but django_migrations lacks their history."
+    if not lacking:
+        option = "" if connection.alias == DEFAULT_DB_ALIAS else f" --database {connection.alias}"
+        return CommandError(
+            f"{unlisted} Nothing was changed. They match this release, so run "
+            f"'manage.py migrate django_pgjobs --fake{option}', and then migrate again."
+        )
+    # A project may have a table of that name, but not with this column.
+    if is_initial and "jobs_active.fence_token" not in lacking:
+        return CommandError(
+            f"{unlisted} Nothing was changed. They are older than this release, which must not "
+            "mark its migrations as applied. Restore the rows of django_migrations, or install "
+            "the release that last migrated this database, and repair the history there."
+        )
+    return names_taken_error(clashes)
+
+
+def names_taken_error(clashes: Iterable[str]) -> CommandError:
+    """Return the error that stops ``migrate``, because the project has names that we need."""
     return CommandError(
         f"django_pgjobs needs database names that are taken: {'; '.join(clashes)}. "
         f"Its tables were not changed. {REMEDY}"
     )
+
+
+def _list_missing_columns(connection: BaseDatabaseWrapper) -> set[str]:
+    """Return the columns of our models that the database lacks, as ``table.column``."""
+    models = [
+        model for model in apps.get_app_config("django_pgjobs").get_models() if model._meta.managed
+    ]
+    with connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT name || '.' || attname FROM unnest(%s::text[]) AS name "
+            "JOIN pg_attribute ON attrelid = to_regclass(name)",
+            [[model._meta.db_table for model in models]],
+        )
+        existing = {column for (column,) in cursor.fetchall()}
+    return {
+        f"{model._meta.db_table}.{field.column}"
+        for model in models
+        for field in model._meta.concrete_fields
+    } - existing
 
 
 def _find_visible(

@@ -120,7 +120,7 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     if _is_initial(text) and find_own_schema(connection) is None:
         _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):
-        raise clash_error(clashes)
+        raise clash_error(connection, clashes, is_initial=_is_initial(text))
     find_holders = partial(find_lock_holders, connection, text)
     holders: Sessions = {}
     for holders in watch(find_holders, "transactions that use the job tables"):  # noqa: B007
@@ -211,8 +211,9 @@ def _try_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float)
         match error.__cause__:
             case errors.LockNotAvailable() | errors.DeadlockDetected():
                 return False
-            case errors.DuplicateFunction() | errors.DuplicateTable():
-                raise clash_error([str(error).partition("\n")[0]]) from error
+            case errors.DuplicateColumn() | errors.DuplicateFunction() | errors.DuplicateTable():
+                clash = str(error).partition("\n")[0]
+                raise clash_error(connection, [clash], is_initial=_is_initial(text)) from error
             case errors.QueryCanceled():
                 raise cancellation_error(error) from error
             case _:

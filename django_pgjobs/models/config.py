@@ -73,13 +73,16 @@ class TenantConfig(models.Model):
 
     objects = JobDatabaseManager()
 
+    # What the admin shows in place of the tenant's id.
+    _tenant_name = ""
+
     class Meta:
         db_table = "tenant_config"
         verbose_name = _("tenant")
         verbose_name_plural = _("tenants")
 
     def __str__(self) -> str:
-        return str(self.tenant_id)
+        return self._tenant_name or str(self.tenant_id)
 
     @property
     def is_paused(self) -> bool:
@@ -146,12 +149,15 @@ class Quota(MaintainedModel):
 
     objects = JobDatabaseManager()
 
+    # What the admin shows in place of the tenant's id.
+    _tenant_name = ""
+
     class Meta:
         db_table = "enqueue_quotas"
         verbose_name = _("quota")
         verbose_name_plural = _("quotas")
 
     def __str__(self) -> str:
-        tenant = "" if self.tenant_id is None else f"tenant {self.tenant_id}"
+        tenant = "" if self.tenant_id is None else f"tenant {self._tenant_name or self.tenant_id}"
         queue = self.queue_name and f"queue {self.queue_name}"
         return ", ".join(filter(None, (tenant, queue))) or "all jobs"

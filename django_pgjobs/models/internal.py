@@ -357,6 +357,7 @@ class Origin(InternalModel):
     cluster_id = models.TextField()
     database_name = models.TextField()
     storage_id = models.TextField()
+    clients = models.JSONField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_origin"

@@ -18,6 +18,7 @@ class JobPause(InternalModel):
     paused_by = models.TextField(default="")
     pause_reason = models.TextField(default="")
     paused_until = models.DateTimeField(null=True)
+    is_of_former_name = models.BooleanField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_job_pauses"

@@ -17,7 +17,7 @@ from .manager import JobDatabaseManager
 
 
 class JobStep(InternalModel):
-    """A step or a wait. ``kind`` is step, sleep, receive, job or batch."""
+    """A step or a wait. ``kind`` is step, sleep, receive, job, batch or patch."""
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
@@ -43,6 +43,9 @@ class JobStep(InternalModel):
     stopped_early = models.BooleanField(null=True)
     is_unstorable = models.BooleanField(null=True)
     replayed_as = models.TextField(null=True)
+    is_parallel = models.BooleanField(null=True)
+    saw_cancellation = models.BooleanField(null=True)
+    unsuccessful = models.JSONField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_steps"
@@ -61,6 +64,7 @@ class JobMessage(InternalModel):
     topic = models.TextField(null=True)
     key = models.TextField(null=True)
     position = models.IntegerField(null=True)
+    is_sent_to_dead = models.BooleanField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_messages"
@@ -82,6 +86,7 @@ class JobCursor(models.Model):
     cursor = models.JSONField(_("cursor"), null=True)
     after_step = models.IntegerField(null=True)
     saved_at = models.DateTimeField(null=True)
+    key_order = models.TextField(null=True)
 
     objects = JobDatabaseManager()
 
@@ -114,10 +119,10 @@ def unreached_steps() -> QuerySet[JobStep]:
     return JobStep.objects.filter(is_unfinished(), unreached_at__isnull=False)
 
 
-def is_waiting() -> Q:
-    """Return a filter for the jobs that are suspended at a wait."""
+def is_waiting(**lookups: Any) -> Q:
+    """Return a filter for the jobs that are suspended at a matching wait."""
     # Unlike EXISTS, this is never planned as a scan of all steps.
-    wait = Subquery(current_waits(job_id=OuterRef("pk")).values("job_id")[:1])
+    wait = Subquery(current_waits(job_id=OuterRef("pk"), **lookups).values("job_id")[:1])
     return Q(IsNull(wait, False))
 
 

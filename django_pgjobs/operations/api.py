@@ -57,7 +57,7 @@ from .actions.rescheduling import Rescheduling
 from .actions.tenant_moves import Moved, TenantMove
 from .actions.tenant_offboarding import Offboarding
 from .bulk import Pace, Preview
-from .filters import UnfinishedFilter, UnsuccessfulFilter, require_selection
+from .filters import UnfinishedFilter, UnsuccessfulFilter, for_action, require_selection
 from .inputs import (
     Filter,
     check_filter,
@@ -145,11 +145,18 @@ Jobs: TypeAlias = OneJob | Iterable[OneJob]
 
 
 def cancel(
-    jobs: Jobs | Batch, *, reason: str = "", user: Actor = None, children: bool = False
+    jobs: Jobs | Batch,
+    *,
+    reason: str = "",
+    user: Actor = None,
+    children: bool = False,
+    skip_hooks: bool = False,
 ) -> Cancellation:
     """Cancel unfinished jobs, or a batch as a whole. Running jobs are asked to stop.
 
-    With ``children``, also cancel the jobs that these workflows have enqueued.
+    With ``children``, also cancel the jobs that these workflows have enqueued. With
+    ``skip_hooks``, run no ``on_failure`` hook of these jobs, or of the dependents and children
+    that are cancelled with them.
 
     Raises:
         OperationError: another transaction keeps a job locked. The other jobs are cancelled.
@@ -157,12 +164,14 @@ def cancel(
     # A child, or a batch's waiting member, is cancelled before it starts even if it is locked now.
     if isinstance(jobs, Batch):
         batch_id = read_id(jobs.id)
-        result = batches.cancel_batch(user, batch_id, reason=reason, children=children)
+        result = batches.cancel_batch(
+            user, batch_id, reason=reason, children=children, skip_hooks=skip_hooks
+        )
         required = ActiveJob.objects.filter(batch_id=batch_id, status=JobStatus.RUNNING)
     else:
         ids = read_ids(jobs)
         action = cancel_with_children if children else actions.cancel
-        result = action(user, ids, reason=reason)
+        result = action(user, ids, reason=reason, skip_hooks=skip_hooks)
         required = ActiveJob.objects.filter(pk__in=set(ids).intersection(result.skipped))
     raise_if_locked(user, result.skipped, required)
     return result
@@ -203,7 +212,7 @@ def send_message(
     reason: str = "",
     user: Actor = None,
 ) -> bool:
-    """Like ``EnqueuedJob.send``. The audit log gets the message's name, but not its value."""
+    """Like ``EnqueuedJob.send`` with ``even_if_dead``. The audit log gets only the name."""
     return steps.send_message(user, read_id(job), name, value, key=key, reason=reason)
 
 
@@ -315,14 +324,16 @@ def count_matching(matching: Filter, *, user: Actor = None) -> int:
 
 
 def cancel_matching(
-    matching: UnfinishedFilter, *, reason: str = "", user: Actor = None
+    matching: UnfinishedFilter, *, reason: str = "", user: Actor = None, skip_hooks: bool = False
 ) -> Cancellation:
     """Cancel the jobs that match now. Outside a transaction, each batch commits separately.
 
     Raises:
         OperationError: another transaction keeps a job locked. The other jobs are cancelled.
     """
-    result = actions.cancel_matching(user, check_filter(matching, UnfinishedFilter), reason=reason)
+    result = actions.cancel_matching(
+        user, check_filter(matching, UnfinishedFilter), reason=reason, skip_hooks=skip_hooks
+    )
     raise_if_locked(user, result.skipped, ActiveJob.objects.all())
     return result
 
@@ -343,7 +354,7 @@ def redrive_matching(
 def preview_bulk_action(
     matching: Filter,
     *,
-    action: Literal["cancel", "redrive", "reschedule", "move", "purge"] | None = None,
+    action: Literal["cancel", "redrive", "reschedule", "replay", "move", "purge"] | None = None,
     at: datetime | str | None = None,
     queue: str | None = None,
     job: Job[..., Any] | Task | str | None = None,
@@ -355,11 +366,12 @@ def preview_bulk_action(
     """
     matching = check_filter(matching)
     name = action or bulk.default_action(matching)
+    matching = for_action(name, matching)
     return bulk.preview(user, matching, name, **read_bulk_options(name, matching, at, queue, job))
 
 
 def start_bulk_action(
-    action: Literal["cancel", "redrive", "reschedule", "move", "purge"],
+    action: Literal["cancel", "redrive", "reschedule", "replay", "move", "purge"],
     matching: Filter,
     *,
     at: datetime | str | None = None,
@@ -372,9 +384,10 @@ def start_bulk_action(
     """Have the maintenance process apply an action to the jobs that match now; return its id.
 
     ``at`` is the new time for ``"reschedule"``, and defaults to now. ``"move"`` takes a new
-    ``queue``, a new ``job`` name, or both.
+    ``queue``, a new ``job`` name, or both. ``"replay"`` runs the handlers of waiting workflows
+    now, and ends no wait that is still in their code.
     """
-    matching = check_filter(matching)
+    matching = for_action(action, check_filter(matching))
     options = read_bulk_options(action, matching, at, queue, job)
     require_selection(matching)
     ask = partial(bulk.ask, reason=reason, options=options, pace=pace, request_id=uuid4().hex)

@@ -16,6 +16,7 @@ from django.db.models import QuerySet
 from django.utils.formats import number_format
 
 from ..conf import get_connection
+from ..models import ActiveJob
 from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
 from ..store.keys import find_next_runs
@@ -65,6 +66,16 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         if action == "cancel" and has_running and has_continuing:
             caveats.append(str(_IF_COMPLETED))
         return [*_describe(affected, visible), *caveats]
+
+
+def list_cancelled_with(unfinished: QuerySet[ActiveJob]) -> list[str]:
+    """Name some unfinished jobs, and the dependents that their cancellation would cancel too."""
+    ids = list(unfinished.order_by("pk").values_list("pk", flat=True)[:_COUNTED])
+    affected = list_affected(get_connection(), ids, limit=_COUNTED) if ids else []
+    rest = ["possibly more"] if _COUNTED in {len(ids), len(affected)} else []
+    ids += [pk for pk, is_cancelled in affected if is_cancelled]
+    jobs = ActiveJob.objects.filter(pk__in=ids).order_by("pk").values_list("pk", "job_name")
+    return [f"#{pk} {name}" for pk, name in jobs] + rest
 
 
 def _find_selected(wanted: JobFilter) -> tuple[list[int], bool]:

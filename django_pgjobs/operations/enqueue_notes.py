@@ -14,6 +14,7 @@ from django.utils import timezone
 
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
+from ..definitions.privacy.masking import mask_arguments
 from ..definitions.privacy.protection import names_to_encrypt
 from ..shards import shard_for
 from ..store.monitoring.queues import read_queues
@@ -28,12 +29,12 @@ def describe_input(
     *,
     is_private: bool = False,
 ) -> str:
-    """Describe how the input was parsed. For a private or encrypted argument, show only a type."""
+    """Describe the parsed input. Of a private, encrypted or masked argument, show only a type."""
     hidden = names_to_encrypt(job, arguments, by_default=get_settings().encrypt)
     shown = []
-    for name, value in arguments.items():
-        if is_private or name in hidden:
-            shown.append(f"{name}=<{type(value).__name__}>")
+    for name, value in mask_arguments(job.name, dict(arguments)).items():
+        if is_private or name in hidden or value != arguments[name]:
+            shown.append(f"{name}=<{type(arguments[name]).__name__}>")
         else:
             shown.append(f"{name}={short_repr(value)}")
     listed = ", ".join(shown)

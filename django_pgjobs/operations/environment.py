@@ -34,7 +34,7 @@ def mark_if_unmarked() -> bool:
 def store_origin_if_used() -> None:
     """Record the database as the origin of its jobs, if it has run any and is not a copy.
 
-    This stands in for workers that can't: those of 0.14.4, and those with a restricted role.
+    This stands in for workers whose role can't.
     A database that was only migrated gets no origin, so that it can serve as a template.
     """
     connection = get_connection()

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
-from typing import Any, Final, Literal, NoReturn, Self, TypeAlias
+from typing import Any, Final, Literal, NoReturn, Self, TypeAlias, TypeVar
 
 from django.db.models import Model
 from django.utils import timezone
@@ -72,7 +72,9 @@ class _Filter:
     def __new__(cls, *_args: Any, **values: Any) -> Self:
         # Don't refuse a call that passes every field. It makes a copy of a filter, as replace()
         # does, or unpickling, or decoding a job's argument.
-        is_copy = all(filter_field.name in values for filter_field in fields(UnfinishedFilter))
+        names = {filter_field.name for filter_field in fields(UnfinishedFilter)}
+        # A finished job has no wait, and neither has a filter that an earlier release has stored.
+        is_copy = names - {"wait"} <= values.keys()
         for name in ("tenant", "batch"):
             is_explicit_none = name in values and values[name] is None
             if is_explicit_none and not is_copy:
@@ -80,6 +82,7 @@ class _Filter:
         return super().__new__(cls)
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnfinishedFilter(_Filter):
     """Selects the unfinished jobs that match every given value.
@@ -91,6 +94,7 @@ class UnfinishedFilter(_Filter):
         tenant: an id, a UUID, a string or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         status: a stored status value, such as ``pending``.
+        wait: the name of a wait that the job is suspended at.
         since: enqueued at or after this aware datetime.
         until: enqueued before this aware datetime.
         all: allows a filter without other values, which an irreversible action otherwise refuses.
@@ -107,11 +111,13 @@ class UnfinishedFilter(_Filter):
     since: datetime | None = None
     until: datetime | None = None
     all: bool = False
+    wait: str | None = field(default=None, metadata=ADDED_FIELD)
 
     def __post_init__(self) -> None:
         make_plain(self)
         unfinished_statuses = {status.value for status in JobStatus if status not in FINAL}
         _check_common_fields(self, unfinished_statuses | {None})
+        _check_text("wait", self.wait)
 
     def find(
         self,
@@ -128,6 +134,7 @@ class UnfinishedFilter(_Filter):
             after_id=after_id,
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
+            wait=self.wait,
             **filter_parameters(self, tenants, former_names),
         )
 
@@ -195,14 +202,34 @@ class UnsuccessfulFilter(_Filter):
             fingerprint=self.fingerprint,
             error_classes=self.error_classes.split(",") if self.error_classes else None,
             own_only=self.fault is not None,
+            for_redrive=isinstance(self, RedriveFilter),
             **filter_parameters(self, tenants, former_names),
         )
+
+
+class RedriveFilter(UnsuccessfulFilter):
+    """The filter of a redrive, which leaves out the jobs of offboarded tenants."""
+
+    __slots__ = ()
+
+    @classmethod
+    def like(cls, wanted: UnsuccessfulFilter) -> Self:
+        """Return a filter with the same values."""
+        return cls(**{field.name: getattr(wanted, field.name) for field in fields(wanted)})
 
 
 #: Each filter has a ``find`` method, which returns the next batch of matches with
 #: ``after_id < id <= until_id``. If ``tenants`` is given, it leaves out other tenants' jobs.
 #: ``former_names`` defaults to those that the code declares for the filter's job.
 JobFilter: TypeAlias = ChosenJobs | UnfinishedFilter | UnsuccessfulFilter
+_F = TypeVar("_F", bound=JobFilter)
+
+
+def for_action(action: str, wanted: _F) -> _F | RedriveFilter:
+    """Return a filter as an action applies it."""
+    if action == "redrive" and isinstance(wanted, UnsuccessfulFilter):
+        return RedriveFilter.like(wanted)
+    return wanted
 
 
 def require_selection(wanted: JobFilter) -> None:

@@ -21,7 +21,7 @@ from ..utils.parsing import (
 )
 from .actions.moves import check_destination
 from .bulk import KINDS
-from .filters import UnfinishedFilter, UnsuccessfulFilter
+from .filters import RedriveFilter, UnfinishedFilter, UnsuccessfulFilter
 from .job_names import JobOrName
 from .known_names import full_job_name
 
@@ -76,6 +76,8 @@ def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
 
 
 def _check_kind(matching: Filter, kind: type[Filter] | None) -> None:
+    # A redrive converts its filter, so users know only the public class.
+    kind = UnsuccessfulFilter if kind is RedriveFilter else kind
     kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
     if not isinstance(matching, kinds):
         expected = " or ".join(filter_class.__name__ for filter_class in kinds)

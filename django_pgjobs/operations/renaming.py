@@ -28,7 +28,7 @@ from ..definitions.files import read_files, referenced_files
 from ..definitions.hook_arguments import upcast_for_hook
 from ..definitions.privacy.encryption import (
     arguments_with_safe_text,
-    encrypted_names,
+    declared_names,
     upcast_arguments,
 )
 from ..definitions.privacy.protection import names_to_encrypt
@@ -134,7 +134,7 @@ def _build_renamed_row(
             # The key came from the old job's unique_by, not from the caller. Drop it, so that the
             # new job derives its own.
             key = None
-        options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
+        options = EnqueueOptions(tenant=job.tenant_id, unique_key=key)
         # If both jobs have the same schema, it must not convert the arguments a second time.
         is_converted = source is not None and source.schema is target.schema
         bound = target.bind_again(arguments, arguments if is_converted else {})
@@ -170,7 +170,7 @@ def _read_arguments(
         stored = (
             upcast_arguments(job, is_for_handler=True) if source else arguments_with_safe_text(job)
         )
-        secret_names = encrypted_names(read_files(job.payload))
+        secret_names = declared_names(read_files(job.payload))
     except AttemptError:
         raise _Refused(UNREADABLE) from None
     try:

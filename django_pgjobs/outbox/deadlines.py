@@ -20,7 +20,7 @@ from time import monotonic
 from typing import Final
 
 from ..handler.chunks import ChunkedJob
-from ..outcomes import Postponed, Snooze
+from ..outcomes import ERRORS_AND_OUTCOMES, Postponed, Snooze
 from ..utils.parsing import Duration, parse_duration
 from .events import Event
 
@@ -114,7 +114,7 @@ def send_in_turn(
                     ready.put(outcome)
                     if caller_has_left.is_set():
                         return
-            except Exception as error:
+            except ERRORS_AND_OUTCOMES as error:
                 for _ in range(count):
                     ready.put(error)
 

@@ -22,6 +22,7 @@ from ..definitions.integrations import with_worker_stages
 from ..definitions.tenancy.keys import read_stored_tenant_key
 from ..handler.chunks import ChunkedJob
 from ..handler.faults import blame, blaming
+from ..outcomes import ERRORS_AND_OUTCOMES
 from ..producer.decorator import job
 from ..schema.faults import Fault
 from ..states import FOR_CUSTOMER
@@ -122,7 +123,7 @@ def _failing_only(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
     """If the block raises, fail only these jobs, and not those for the chunk's other targets."""
     try:
         yield
-    except Exception as error:
+    except ERRORS_AND_OUTCOMES as error:
         # An error that fails the events of all customers at once is the site's, not a receiver's.
         if any(FOR_CUSTOMER in member.meta for member in jobs):
             blame(error, Fault.SITE)

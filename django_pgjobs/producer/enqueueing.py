@@ -26,6 +26,7 @@ from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..handler.persistence import is_in_transaction
 from ..handler.reruns import meta_with_requested_start
 from ..schema.job_columns import DECLARED, carried_fields
+from ..schema.job_meta import RESULT_TOKEN
 from ..schema.mail_names import EMAIL_JOBS
 from ..shards import on_shard
 from ..states import EVENT_JOBS
@@ -34,17 +35,20 @@ from ..store.enqueue import (
     find_unfinished,
     key_gate,
 )
+from ..utils.clock_lead import clock_lead
 from ..utils.parsing.tenants import SMALLEST_HASH, HashedTenant
+from ..utils.result_ids import new_token
 from .enqueue_requests import EnqueueRequest
 from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_copy
 from .guards.secrets import check_meta_for_secrets, protect_arguments
 from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
+from .keys.finding import find_schemaless_holder
 from .keys.next_runs import classify_self_enqueue
 from .keys.relative_expiry import meta_with_expiry
 from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, meta_with_safe_text, repeats_running_job
-from .options import EnqueueOptions, to_aware_utc
+from .options import EnqueueOptions, to_stored_time
 from .pipeline import report_results, run_pipeline
 from .routing import on_common_shard, split_by_callers_shards, split_by_shard
 from .tenants import choose_tenant
@@ -70,9 +74,8 @@ def new_job(
     """
     conf = get_settings()
     # Encode the arguments. A foreign job is the task of another framework, such as Celery.
-    allows_large = (
-        conf.payload_storage is not None or definition.is_foreign or definition.large_payload
-    )
+    is_task = definition.is_foreign or definition.is_django_task
+    allows_large = is_task or definition.large_payload or conf.payload_storage is not None
     setting = "MAX_STORED_PAYLOAD_BYTES" if allows_large else "MAX_PAYLOAD_BYTES"
     limit = conf.max_stored_payload_bytes if allows_large else conf.max_payload_bytes
     # The receiver is the handler, or its schema. Its annotations say how to encode each argument.
@@ -90,17 +93,18 @@ def new_job(
         conf.default_max_attempts,
     )
     _override_defaults(job, definition, options)
-    job.scheduled_at = to_aware_utc(options.at) if options.at else None
+    job.scheduled_at = to_stored_time(options.at) if options.at else None
     job.delay = options.delay
     job.expires_in = options.expires if isinstance(options.expires, timedelta) else None
     job.expires_at = (
-        to_aware_utc(options.expires) if isinstance(options.expires, datetime) else None
+        to_stored_time(options.expires) if isinstance(options.expires, datetime) else None
     )
-    job.idempotency_key = options.idempotency_key
+    own_key = options.unique_key or options.idempotency_key
+    job.idempotency_key = own_key
     job.group_key = options.group or definition.derive_group_key(payload)
     job.meta = encode_meta(
         options,
-        meta,
+        {RESULT_TOKEN: new_token(), **meta} if definition.is_django_task else meta,
         conf,
         is_foreign=definition.is_foreign,
         is_unique=definition.unique_by is not None,
@@ -110,18 +114,16 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
-    # Prepare for the case that the key is taken.
     if job.idempotency_key:
-        # Keep the options that the caller passed, to warn if the existing job doesn't get them.
-        job.given = given_options(options)
-        # A running job may enqueue its own key. To tell a wanted next run from an endless loop,
-        # record the time that the job is enqueued for, and which code is enqueueing it.
-        job.meta = meta_with_requested_start(job.meta, job.scheduled_at)
-        job.meta = meta_with_expiry(job.meta, job.expires_in)
-        classify_self_enqueue(job, definition, options)
+        is_schemaless = find_schemaless_holder(definition, options, job.idempotency_key)
+        tenant = 0 if is_schemaless else tenant
+        job.tenant_id = int(tenant)
+        _prepare_for_taken_key(job, definition, options)
     # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
     # and the group are derived from the plaintext.
-    job.payload = protect_arguments(payload, definition, tenant_id=job.tenant_id)
+    job.payload = protect_arguments(
+        payload, definition, tenant_id=job.tenant_id, has_own_key=bool(own_key)
+    )
     if job.meta is not None:
         check_meta_for_secrets(job.meta, definition.name)
     # A tenant that is a UUID or a string is stored as a hash, so keep the original in meta.
@@ -137,6 +139,18 @@ def new_job(
     if may_have_safe_text(arguments.values()) and _keeps_safe_text(definition):
         job.meta = meta_with_safe_text(job.meta, mark_arguments(arguments, payload, job.payload))
     return job
+
+
+def _prepare_for_taken_key(
+    job: NewJob, definition: JobDefinition, options: EnqueueOptions
+) -> None:
+    # Keep the options that the caller passed, to warn if the existing job doesn't get them.
+    job.given = given_options(options)
+    # A running job may enqueue its own key. To tell a wanted next run from an endless loop, record
+    # the time that the job is enqueued for, and which code is enqueueing it.
+    job.meta = meta_with_requested_start(job.meta, clock_lead.to_python_time(job.scheduled_at))
+    job.meta = meta_with_expiry(job.meta, job.expires_in)
+    classify_self_enqueue(job, definition, options)
 
 
 def _keeps_safe_text(definition: JobDefinition) -> bool:
@@ -206,9 +220,11 @@ def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     return [request.handle for request in requests]
 
 
-def enqueue_on_callers_shards(jobs: Sequence[NewJob]) -> None:
+def enqueue_on_callers_shards(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     """Insert jobs that any shard can run, on the shards where the caller has a transaction."""
-    _write_to_shards(split_by_callers_shards([EnqueueRequest(job) for job in jobs]))
+    requests = [EnqueueRequest(job) for job in jobs]
+    _write_to_shards(split_by_callers_shards(requests))
+    return [request.handle for request in requests]
 
 
 def _write_to_shards(by_shard: dict[str, list[EnqueueRequest]]) -> None:

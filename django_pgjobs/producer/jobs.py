@@ -64,6 +64,12 @@ class JobRequest(Generic[P, R_co]):
     """A declared job with enqueue options, as ``using`` returns it."""
 
     def __init__(self, definition: JobDefinition, options: EnqueueOptions) -> None:
+        if options.idempotency_key is not None and not definition.unique_for:
+            raise InvalidOption(
+                f"An idempotency_key must outlast its job, so declare {definition.name} with a "
+                "period, as in @job(unique_for='7 days'). If the key should be free once the job "
+                "has finished, pass it as unique_key."
+            )
         self.definition = definition
         self.options = options
 
@@ -131,7 +137,7 @@ class JobRequest(Generic[P, R_co]):
 
     @sync_only("afind")
     def find(self, /, **key: Any) -> EnqueuedJob | None:
-        """Return the job with these ``unique_by`` arguments or this ``idempotency_key``, or None.
+        """Return the job with these ``unique_by`` arguments or the key from ``using``, or None.
 
         A finished job is found only during its ``unique_for`` period. If the job has
         ``tenant_by``, pass that argument too.
@@ -153,6 +159,22 @@ class JobRequest(Generic[P, R_co]):
     async def afind(self, /, **key: Any) -> EnqueuedJob | None:
         """Call ``find`` from async code."""
         job = await sync_to_async(finding.find_unique)(self.definition, self.options, key)
+        if job is not None:
+            await job._aload_result()  # noqa: SLF001
+        return job
+
+    @sync_only("afind_including_dead")
+    def find_including_dead(self, /, **key: Any) -> EnqueuedJob | None:
+        """Like ``find``, but also return the latest job with the key if that is dead.
+
+        Leave it a message with ``send(…, even_if_dead=True)``. Unless an unfinished job has the
+        key, this reads all dead jobs in the history.
+        """
+        return finding.find_including_dead(self.definition, self.options, key)
+
+    async def afind_including_dead(self, /, **key: Any) -> EnqueuedJob | None:
+        """Call ``find_including_dead`` from async code."""
+        job = await sync_to_async(self.find_including_dead)(**key)
         if job is not None:
             await job._aload_result()  # noqa: SLF001
         return job

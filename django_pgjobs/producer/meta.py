@@ -73,7 +73,7 @@ def encode_meta(
     if (parent := parent_job()) is not None:
         # A child with a key is "shared": later enqueues may get it as their duplicate, so that it
         # does other people's work too. The key of a next run or of a foreign task doesn't count.
-        is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
+        is_shared = (is_unique and not is_next_run) or (options.key and not is_foreign)
         inherited = _tag_entries(parent, options.tags, is_shared=bool(is_shared))
         # A call in an executor's thread is no part of the workflow that has submitted it.
         lineage = _lineage(parent) if parent is running_job() else {}

@@ -20,6 +20,7 @@ from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..exceptions import InvalidOption
 from ..store.gates import dependencies as links
+from ..utils.clock_lead import clock_lead
 from ..utils.parsing import (
     Duration,
     ParseError,
@@ -77,6 +78,7 @@ class EnqueueValues(TypedDict, total=False):
     delay: Duration | None
     at: datetime | str | None
     tenant: Tenant | None
+    unique_key: str | None
     idempotency_key: str | None
     replace: bool
     if_started: IfStarted | None
@@ -107,8 +109,10 @@ class EnqueueOptions:
         tenant: the tenant whose share of the workers it uses: an id (0 for none), a UUID, a
             string or a model instance. Defaults to the argument that the job's ``tenant_by``
             names, or else to the result of ``PGJOBS["CURRENT_TENANT"]``.
-        idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
+        unique_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
+        idempotency_key: a key that also returns a completed job, for the ``unique_for`` period
+            that the job must declare.
         replace: if the job with the same key has not started, it gets these arguments, and the
             time and expiry that you pass.
         if_started: what ``replace`` does if that job has started: ``"enqueue"`` another one (the
@@ -151,6 +155,8 @@ class EnqueueOptions:
     tags: tuple[str, ...] = ()
     meta: Mapping[str, Any] | None = None
     allow_rerun: bool = False
+    # New fields go last, because pickles are by position.
+    unique_key: str | None = None
 
     def __post_init__(self) -> None:
         for name in ("delay", "at", "expires"):
@@ -164,6 +170,11 @@ class EnqueueOptions:
             object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
         if problems := _problems(self):
             raise InvalidOption(problems[0])
+
+    @property
+    def key(self) -> str | None:
+        """The key that the caller has passed, under either name."""
+        return self.unique_key or self.idempotency_key
 
     @property
     def dependencies(self) -> tuple[Dependency, ...]:
@@ -239,9 +250,14 @@ def to_aware_utc(value: datetime) -> datetime:
             "active. It is interpreted in the default time zone.",
             RuntimeWarning,
             # Points at the caller of enqueue().
-            stacklevel=5,
+            stacklevel=6,
         )
     return timezone.make_aware(value, timezone.get_default_timezone()).astimezone(UTC)
+
+
+def to_stored_time(value: datetime) -> datetime:
+    """Return the time to store for a caller's ``at`` or ``expires``."""
+    return clock_lead.to_database_time(to_aware_utc(value))
 
 
 def _tuple_of_tags(tags: Any) -> tuple[str, ...]:
@@ -372,6 +388,10 @@ def _other_problems(options: EnqueueOptions) -> list[str]:
     problems = [] if options.tenant is None else tenant_problems(options.tenant)
     if options.idempotency_key is not None:
         problems += _text_problems("idempotency_key", options.idempotency_key)
+    if options.unique_key is not None:
+        problems += _text_problems("unique_key", options.unique_key)
+        if options.idempotency_key is not None:
+            problems.append("Pass either unique_key or idempotency_key, not both.")
     if options.group is not None:
         problems += _text_problems("group", options.group)
     for tag in options.tags:

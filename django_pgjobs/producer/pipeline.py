@@ -78,7 +78,7 @@ def run_pipeline(
             else:
                 in_key_order(connection, to_write, insert_or_find)
             # This transaction already holds these keys, so their order doesn't matter.
-            for request in find_repeats_of_doomed(connection, to_write):
+            for request in find_repeats_of_doomed(connection, [*to_write, *reservations]):
                 clear_results([request])
                 write_by_policy(connection, [request])
 

@@ -18,9 +18,8 @@ from ..conf import get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.files import read_files, referenced_files, write_files
 from ..definitions.privacy.encryption import (
-    decrypt_arguments,
-    encrypt_arguments,
     encrypted_names,
+    reencrypt_arguments,
 )
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
@@ -94,6 +93,7 @@ def _reencrypt_payload(tenant: int, job: NewJob) -> str:
     arguments = read_files(stored)
     if not (names := encrypted_names(arguments)):
         return job.payload
-    arguments = decrypt_arguments(arguments, job_name=job.job_name, tenant_id=job.tenant_id)
-    arguments = encrypt_arguments(arguments, names, job_name=job.job_name, tenant_id=tenant)
+    arguments = reencrypt_arguments(
+        arguments, names, job_name=job.job_name, tenant_id=job.tenant_id, new_tenant_id=tenant
+    )
     return encode(stored | write_files(arguments, referenced_files(stored)))

@@ -101,7 +101,7 @@ COLUMNS: Final = (
     Column("losses", "smallint", CLAIMED | MOVED),
     Column("group_key", "text", GIVEN | FIRED | CLONED, option="group"),
     # A redrive and a move first check that the key is free.
-    Column("idempotency_key", "text", ENQUEUED | FIRED | KEPT, option="idempotency_key"),
+    Column("idempotency_key", "text", ENQUEUED | FIRED | KEPT, option="unique_key"),
     Column("batch_id", "bigint", LINKED | LASTING, option="batch"),
     Column("created_at", "timestamptz", LASTING),
     Column("scheduled_at", "timestamptz", KEPT | MOVED),

@@ -26,6 +26,8 @@ SOURCE_TAGS: Final = "source_tags"
 TENANT_KEY: Final = "tenant_key"
 #: The order of dict keys in ``payload``.
 KEY_ORDER: Final = "key_order"
+#: For a hook: the failed job's ``key_order``, and for each argument, [is passed on, its dicts].
+SOURCE_ORDER: Final = "source_order"
 #: The order of the keys in ``result``, like ``key_order``.
 RESULT_ORDER: Final = "result_order"
 #: Which strings in ``payload`` are safe HTML, as from ``format_html()``.
@@ -40,6 +42,8 @@ BATCH: Final = "batch"
 OLDER_JOB: Final = "older_job"
 #: The files that an erasure has yet to delete.
 KEPT_FILES: Final = "kept_files"
+#: Its tenant was offboarded after it had ended, so only a redrive by id brings it back.
+OFFBOARDED: Final = "offboarded"
 
 #: The schedule that enqueued it.
 SCHEDULE: Final = "schedule"
@@ -85,6 +89,8 @@ WORKFLOWS: Final = "workflows"
 ANCESTORS: Final = "ancestors"
 #: The requests to cancel children that no longer apply after a redrive.
 OVERRULED: Final = "overruled"
+#: In a test, the seconds by which ``advance()`` has moved the clock of this workflow or child.
+ADVANCED: Final = "advanced"
 
 #: Its counts of unsuccessful attempts by cause: free retries, as after outages, and timeouts.
 OUTAGES: Final = "outages"
@@ -105,6 +111,8 @@ TRACE: Final = "trace"
 SENTRY_TRACE: Final = "sentry"
 #: The ``run_after`` of a ``django.tasks`` task.
 RUN_AFTER: Final = "run_after"
+#: The random part of the id of that task's result.
+RESULT_TOKEN: Final = "result_token"  # noqa: S105
 #: It is a customer's webhook, and the site is to blame for its latest failure.
 OWN_ERROR: Final = "own_error"
 #: It is a webhook, and this names the circuit breaker of its URL.

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from ..adapters import Assumption
 from ..conf import get_settings
+from ..definitions.registry import registry
 from ..utils.observers import observing
 from .marks import IS_REPORTED
 
@@ -36,7 +37,7 @@ def find_reporter() -> Reporter | None:
 
 def require_scrubbing() -> None:
     """Raise ImproperlyConfigured if encrypted arguments could reach Sentry."""
-    if get_settings().encryption_keys and _is_enabled():
+    if _is_enabled() and (get_settings().uses_encryption or any(job.encrypt for job in registry)):
         REPORTING.require()
         _load_reporter().require_scrubbing()
 

@@ -248,10 +248,11 @@ def find_unfinished_jobs(
     after_id: int,
     until_id: int,
     limit: int,
+    wait: str | None = None,
     **filters: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search one page of unfinished jobs."""
-    params = {"after_id": after_id, "until_id": until_id, "limit": limit, **filters}
+    params = {"after_id": after_id, "until_id": until_id, "limit": limit, "wait": wait, **filters}
     return fetch_row(connection, "administer/find_unfinished_jobs", params, FoundJobs)
 
 
@@ -276,6 +277,7 @@ def find_unsuccessful_jobs(
     fingerprint: str | None,
     error_classes: list[str] | None = None,
     own_only: bool = False,
+    for_redrive: bool = False,
     **filters: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search one page of dead or cancelled jobs."""
@@ -289,6 +291,7 @@ def find_unsuccessful_jobs(
         "classes": classes,
         # Whether to leave out the webhooks that failed because of a customer's receiver.
         "own_only": own_only,
+        "for_redrive": for_redrive,
         **filters,
     }
     return fetch_row(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)

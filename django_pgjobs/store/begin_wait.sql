@@ -10,10 +10,12 @@
 -- topics       jsonb     the names of the messages that it waits for; null for its own name
 -- awaited_id   bigint    the job or batch, or null
 -- message      text      see store.steps.Step.follow
+-- is_parallel  boolean
 -- is_watched   boolean   the awaited job or batch is on this shard, so maintenance can tell when it has finished
 --
 -- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
--- the lease is lost. For a receive, `unread_for` is the age of the newest unread message of any name.
+-- the lease is lost. For a receive, `unread_for` is the age of the newest unread message of any name. `ends_at` is when
+-- the message was sent, or else the deadline.
 -- Locks   the rows of job_cursors and pgjobs_steps, and those of new messages, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
@@ -28,7 +30,7 @@ WITH job AS MATERIALIZED (
 owned AS (@own_cursor()),
 saved AS (
     INSERT INTO pgjobs_steps AS step (
-        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics, message
+        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics, message, is_parallel
     )
     SELECT job.id,
         job.tenant_id,
@@ -37,14 +39,12 @@ saved AS (
         %(kind)s::text,
         %(position)s::integer,
         statement_timestamp(),
-        CASE
-            WHEN %(until)s::timestamptz IS NULL THEN statement_timestamp() + %(timeout)s::interval
-            ELSE greatest(%(until)s::timestamptz, statement_timestamp())
-        END,
+        coalesce(%(until)s::timestamptz, statement_timestamp() + %(timeout)s::interval),
         %(awaited_id)s::bigint,
         %(is_watched)s::boolean,
         %(topics)s::jsonb,
-        %(message)s::text
+        %(message)s::text,
+        %(is_parallel)s::boolean
     FROM job, owned
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,
@@ -81,6 +81,7 @@ marked AS (
 SELECT saved.deadline - statement_timestamp() AS time_left,
     oldest.name AS message,
     oldest.payload,
+    coalesce(oldest.sent_at, saved.deadline) AS ends_at,
     (
         SELECT statement_timestamp() - max(message.sent_at)
         FROM pgjobs_messages AS message
@@ -90,14 +91,15 @@ SELECT saved.deadline - statement_timestamp() AS time_left,
     ) AS unread_for
 FROM saved
 LEFT JOIN LATERAL (
-    SELECT message.name, message.payload
+    SELECT message.name, message.payload, message.sent_at
     FROM pgjobs_messages AS message
     WHERE message.job_id = %(job_id)s::bigint
         AND message.payload IS NOT NULL
         AND @awaits(saved, @topic_of(message))
         -- An earlier attempt may have taken a message that it could not decrypt.
         AND (message.name = saved.message OR message.name NOT IN (@read_messages(%(job_id)s::bigint)))
-        AND (saved.topics IS NULL OR message.sent_at <= coalesce(saved.deadline, 'infinity'))
+        -- A message counts by when it was sent, however late the job comes here.
+        AND message.sent_at <= coalesce(saved.deadline, 'infinity')
     ORDER BY message.position NULLS FIRST, message.sent_at
     LIMIT 1
 ) AS oldest ON true

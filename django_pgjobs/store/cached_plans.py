@@ -43,10 +43,10 @@ class _Usage:
 _usages: Final[WeakKeyDictionary[psycopg.Connection[Any], _Usage]] = WeakKeyDictionary()
 
 
-def choose_text(wrapper: BaseDatabaseWrapper, name: str, params: Mapping[str, Any]) -> str:
-    """Return the text to send for the statement ``name``. The connection must be open."""
+def choose_call(wrapper: BaseDatabaseWrapper, name: str, params: Mapping[str, Any]) -> str | None:
+    """Return the call that replaces the statement ``name``, if any. The connection is open."""
     if name not in PLANNED_FOR_DJANGO or _has_long_array(name, params):
-        return statement(name)
+        return None
     if (usage := _usages.get(wrapper.connection)) is None:
         usage = _usages[wrapper.connection] = _Usage()
     if name in usage.usable:
@@ -56,18 +56,18 @@ def choose_text(wrapper: BaseDatabaseWrapper, name: str, params: Mapping[str, An
         usage.usable.add(name)
         return function_call(name)
     usage.plain_runs[name] += 1
-    return statement(name)
+    return None
 
 
 def without_function_call(sql: str) -> str:
-    """Undo ``choose_text``: replace the call of a cached plan with its statement."""
+    """Undo ``choose_call``: replace the call of a cached plan with its statement."""
     for name in PLANNED_FOR_DJANGO:
         sql = sql.replace(function_call(name), statement(name))
     return sql
 
 
 def list_optional_functions() -> list[str]:
-    """Return the functions that ``choose_text`` does without if they are missing or forbidden."""
+    """Return the functions that ``choose_call`` does without if they are missing or forbidden."""
     return list(map(function_name, PLANNED_FOR_DJANGO))
 
 

@@ -14,10 +14,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Final
 
 from .connections.placeholders import bigints
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .keys import redrive_period
+
+#: The start of a request's token, if the children are to end without their ``on_failure`` hooks.
+SKIPS_HOOKS: Final = "no-hooks:"
 
 
 @dataclass(frozen=True, slots=True)

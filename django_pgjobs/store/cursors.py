@@ -2,22 +2,32 @@
 
 from __future__ import annotations
 
-from .execute import Executor, fetch_values
+from collections.abc import Sequence
+from typing import Any
+
+from .execute import Executor, fetch_values, run
 from .handlers import has_transaction, recheck_job
 
 
-def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str | None]:
+def take_cursor(connection: Executor, job_id: int, fence_token: int) -> Sequence[Any]:
     """Read a job's cursor at the start of an attempt.
 
-    Return ``[cursor]``, where it is None if none was saved, or ``[]`` if the lease is lost.
+    Return ``[(cursor, key_order)]``, with None if none was saved, or ``[]`` if the lease is lost.
     """
     params = {"job_id": job_id, "fence_token": fence_token}
-    return fetch_values(connection, "finish/take_cursor", params)
+    return run(connection, "finish/take_cursor", params)
 
 
-def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str) -> bool:
+def save_cursor(
+    connection: Executor, job_id: int, fence_token: int, cursor: str, key_order: str | None = None
+) -> bool:
     """Save the cursor; return False if the write is rejected."""
-    params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
+    params = {
+        "job_id": job_id,
+        "fence_token": fence_token,
+        "cursor": cursor,
+        "key_order": key_order,
+    }
     rows = fetch_values(connection, "finish/save_cursor", params)
     # There is no row if the write is rejected. Otherwise, its value says whether the isolation
     # level is REPEATABLE READ or above, where the snapshot may be too old to show a lost lease.

@@ -5,7 +5,7 @@
 --
 -- Waits for an earlier attempt that has advanced the cursor but not committed, as its work may still count.
 --
--- Returns `cursor` (JSON text; null before the first save), or no row if the lease is lost.
+-- Returns `cursor` (JSON text; null before the first save) and its `key_order`, or no row if the lease is lost.
 -- Locks   the row of job_cursors, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey
 INSERT INTO job_cursors AS kept (job_id, fence_token)
@@ -17,7 +17,8 @@ WHERE jobs_active.id = %(job_id)s::bigint
 ON CONFLICT (job_id) DO UPDATE
 SET fence_token = excluded.fence_token
 WHERE kept.fence_token <= excluded.fence_token
-RETURNING kept.cursor::text
+RETURNING kept.cursor::text,
+    kept.key_order
 
 
 -- finish/save_cursor: advance a job's cursor, in its handler's transaction.
@@ -25,6 +26,7 @@ RETURNING kept.cursor::text
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
 -- cursor       jsonb
+-- key_order    text    null if jsonb keeps it
 --
 -- There are two fencing checks. The one on the job's row rejects an attempt that has lost the job. The one on the
 -- cursor's row covers a statement that waited for the next attempt to commit, as only the locked row is reread.
@@ -34,6 +36,7 @@ RETURNING kept.cursor::text
 -- Index   jobs_active_pkey, job_cursors_pkey
 UPDATE job_cursors
 SET cursor = %(cursor)s::jsonb,
+    key_order = %(key_order)s::text,
     saved_at = CASE WHEN job_cursors.cursor = %(cursor)s::jsonb THEN job_cursors.saved_at ELSE statement_timestamp() END,
     after_step = CASE
         WHEN job_cursors.cursor IS NOT NULL THEN job_cursors.after_step

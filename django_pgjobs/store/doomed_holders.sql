@@ -8,8 +8,8 @@
 -- Index   job_dependencies_pkey, jobs_active_pkey, jobs_active_batch
 WITH RECURSIVE needed (position, id) AS (
     SELECT holder.position, parent.id
-    FROM unnest((SELECT %(ids)s::bigint[])) WITH ORDINALITY AS holder (id, position)
-    CROSS JOIN LATERAL @few(@needed_parents(holder.id)) AS parent (id)
+    FROM @few(ARRAY(SELECT generate_subscripts(%(ids)s::bigint[], 1))) AS holder (position)
+    CROSS JOIN LATERAL @few(@needed_parents((%(ids)s::bigint[])[holder.position])) AS parent (id)
     WHERE (holder.position, parent.id) NOT IN (
         SELECT shared.position, shared.id
         FROM unnest(%(shared_positions)s::bigint[], %(shared_ids)s::bigint[]) AS shared (position, id)

@@ -100,7 +100,12 @@ owned AS MATERIALIZED (
         job.retry_due_at,
         given.outages,
         given.split,
-        given.queued_mail,
+        CASE
+            WHEN given.queued_mail IS NOT NULL THEN given.queued_mail::jsonb
+            -- A claim whose handler wasn't called passes on what the previous one has stored.
+            WHEN job.is_unstarted AND given.outcome <> 'lost' AND job.queued_mail -> 'claim' = to_jsonb(job.claims - 1)
+            THEN job.queued_mail || jsonb_build_object('claim', job.claims)
+        END AS queued_mail,
         -- Round up the due time of the rest of a split chunk to a full second, so that its jobs become due together.
         -- Otherwise each retry would break it into more handler calls.
         CASE WHEN given.split::jsonb #> '{samples,0}' IS NULL THEN interval '1 microsecond' ELSE interval '1 s' END AS grain,
@@ -136,6 +141,7 @@ owned AS MATERIALIZED (
             END AS backoff_until,
             @runs_once(jobs_active) AS runs_once,
             NOT coalesce(given.has_started, @has_used_only_attempt(jobs_active)) AS is_unstarted,
+            jobs_active.meta -> 'queued_mail' AS queued_mail,
             jobs_active.cancel_requested,
             @is_superseded(jobs_active) AS is_superseded
         FROM jobs_active
@@ -218,7 +224,7 @@ waiting AS (
             ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
         END, '{}') - 'default_backoff' - 'backoff_left' - 'queued_mail' || jsonb_strip_nulls(jsonb_build_object(
             'split', owned.split::jsonb,
-            'queued_mail', owned.queued_mail::jsonb,
+            'queued_mail', owned.queued_mail,
             'default_backoff', CASE WHEN owned.has_default_backoff AND owned.status = 'failed' THEN owned.claims END
         ))),
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),

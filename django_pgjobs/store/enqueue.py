@@ -27,10 +27,9 @@ from .connections.hidden_values import details_hidden
 from .execute import (
     Executor,
     JobId,
-    execute,
+    execute_atomically,
     fetch_rows,
     fetch_value,
-    open_transaction,
     run,
     run_insert,
 )
@@ -319,16 +318,8 @@ def store_declarations(connection: Executor, declarations: Iterable[Declaration]
     rows = [{column: getattr(one, column) for column in columns} for one in declarations]
     for row in rows:
         row["key_defaults"] = json.loads(row["key_defaults"])
-    text = json.dumps(rows)
-    with open_transaction(connection):
-        execute(connection, "enqueue/store_declarations", {"declarations": text})
-        if any(row["tenant_by"] for row in rows):
-            store_tenant_arguments(connection, text)
-
-
-def store_tenant_arguments(connection: Executor, declarations: str) -> None:
-    """Store the ``tenant_by`` of declarations, given as JSON, that have just been written."""
-    execute(connection, "enqueue/store_tenant_arguments", {"declarations": declarations})
+    names = ["enqueue/store_declarations", "enqueue/store_tenant_arguments"]
+    execute_atomically(connection, names, {"declarations": json.dumps(rows)})
 
 
 def find_declaration(connection: Executor, job_name: str) -> Declaration | None:

@@ -43,7 +43,8 @@ def _explain_provenance(connection: Executor, alias: str) -> str | None:
             f"{provenance.copy_of!r}, so its jobs and schedules don't run. If it is a copy, such "
             "as for staging, cancel the copied jobs with manage.py pgjobs_adopt_copy. If it "
             "replaces the original, stop the original's workers, and run manage.py "
-            "pgjobs_environment --clear."
+            "pgjobs_environment --clear. If it is another service's, with its own SECRET_KEY, "
+            "give both the same PGJOBS['ENVIRONMENT'], and run manage.py migrate in that service."
         )
     return None
 

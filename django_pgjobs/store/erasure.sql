@@ -186,13 +186,17 @@ jobs AS (
     SET payload = '{"$erased": true}',
         result = CASE WHEN jobs_completed.result <> 'null' THEN @ERASED_RESULT END,
         -- Keep the names of the job's files until the files are deleted, so that a later erasure can
-        -- finish deleting them.
+        -- finish deleting them. The other two entries say nothing about a person.
         meta = nullif(
-            jsonb_build_object('kept_files', coalesce(
-                jobs_completed.meta -> 'kept_files',
-                jsonb_path_query_array(jobs_completed.payload, '$.*."$file"[0] ? (@ like_regex "^pgjobs/[0-9a-f/-]+[.]json$")')
+            jsonb_strip_nulls(jsonb_build_object(
+                'kept_files', nullif(coalesce(
+                    jobs_completed.meta -> 'kept_files',
+                    jsonb_path_query_array(jobs_completed.payload, '$.*."$file"[0] ? (@ like_regex "^pgjobs/[0-9a-f/-]+[.]json$")')
+                ), '[]'),
+                'result_token', jobs_completed.meta -> 'result_token',
+                'offboarded', jobs_completed.meta -> 'offboarded'
             )),
-            '{"kept_files": []}'
+            '{}'
         ),
         idempotency_key = NULL,
         group_key = NULL,

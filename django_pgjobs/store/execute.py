@@ -9,22 +9,23 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from hashlib import sha256
 from typing import Any, NewType, Protocol, TypeVar, cast
 
 import psycopg
 from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.pq import TransactionStatus
 
 from ..adapters.psycopg import KEPT_CURSORS, forget_parameters
-from .cached_plans import choose_text
+from .cached_plans import choose_call
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import using_cursor_class
 from .connections.placeholders import NumberedCursor
-from .connections.stateless import execute_together
+from .connections.stateless import StatelessConnection, StatelessCursor, execute_together
 from .failures import noting_failure
 from .sql import read_all, statement
 from .sql.envelopes import if_changed, without_columns
@@ -60,6 +61,22 @@ def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
     if alias := getattr(connection, "alias", None):
         return transaction.atomic(using=str(alias))
     return cast("psycopg.Connection[Any]", connection).transaction()
+
+
+def protect_transaction(connection: Executor) -> AbstractContextManager[Any]:
+    """Return a savepoint for a statement that may fail, if the caller has a transaction open.
+
+    Otherwise it opens none, because a pooler in statement mode refuses transactions.
+    """
+    return open_transaction(connection) if is_in_transaction(connection) else nullcontext()
+
+
+def is_in_transaction(connection: Executor) -> bool:
+    """Return whether the connection's next statement would be part of a longer transaction."""
+    if hasattr(connection, "alias"):
+        return not cast("BaseDatabaseWrapper", connection).get_autocommit()
+    raw = cast("psycopg.Connection[Any]", connection)
+    return not raw.autocommit or raw.info.transaction_status != TransactionStatus.IDLE
 
 
 def run(
@@ -214,6 +231,18 @@ def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
         _send(cursor, _text(connection, name, params), params)
 
 
+def execute_atomically(
+    connection: Executor, names: Sequence[str], params: Mapping[str, Any]
+) -> None:
+    """Execute statements in one transaction, even through a pooler in statement mode."""
+    if isinstance(connection, StatelessConnection) and not is_in_transaction(connection):
+        StatelessCursor(connection).execute_together([(statement(name), params) for name in names])
+        return
+    with open_transaction(connection):
+        for name in names:
+            execute(connection, name, params)
+
+
 def execute_alone(connection: Executor, command: str) -> None:
     """Execute a command without parameters. Some, like ``SET TRANSACTION``, must come first."""
     with connection.cursor() as cursor:
@@ -223,7 +252,7 @@ def execute_alone(connection: Executor, command: str) -> None:
 def _text(connection: Executor, name: str, params: Mapping[str, Any]) -> str:
     """Return a statement or the call of its cached plan. An executor may choose that itself."""
     if isinstance(connection, BaseDatabaseWrapper):
-        return choose_text(connection, name, params)
+        return choose_call(connection, name, params) or statement(name)
     text: str = getattr(connection, "statement", statement)(name)
     return text
 

@@ -19,7 +19,7 @@ from django.db import connections
 
 from .connections.sessions import connect_separately
 from .execute import Executor, fetch_value
-from .origin import read_cluster_id
+from .origin import identify_cluster
 
 ROUTE_DIGITS: Final = 12
 
@@ -87,4 +87,4 @@ def _hash(identity: str) -> str:
 def identify_tables(connection: Executor) -> str:
     """Return the server's ids of our tables, followed by a slash and the server's start time."""
     identity = fetch_value(connection, "observe/identify_tables", {})
-    return f"{read_cluster_id(connection)}/{identity}"
+    return f"{identify_cluster(connection)}/{identity}"

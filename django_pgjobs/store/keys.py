@@ -344,6 +344,14 @@ def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetim
     return fetch_values(connection, "keys/find_successes", params)
 
 
+def find_dead_by_key(
+    connection: Executor, tenant_id: int, job_names: Sequence[str], key: str | None
+) -> JobId | None:
+    """Return the latest finished job with a key, if that is dead."""
+    params = {"tenant_id": tenant_id, "job_names": list(job_names), "idempotency_key": key}
+    return next(iter(fetch_values(connection, "keys/find_dead_by_key", params)), None)
+
+
 def find_by_key(connection: Executor, job: NewJob) -> JobId | None:
     """Return the id of the job with this one's key, if any."""
     params = {name: getattr(job, name) for name in ("tenant_id", "job_name", "idempotency_key")}

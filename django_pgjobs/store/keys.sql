@@ -543,6 +543,35 @@ SELECT coalesce(
 FROM (VALUES (%(tenant_id)s::bigint, %(job_name)s::text, %(idempotency_key)s::text)) AS wanted (tenant_id, job_name, key)
 
 
+-- keys/find_dead_by_key: find the latest finished job with a key, if that is dead.
+--
+-- tenant_id        bigint
+-- job_names        text[]  its name and its former ones
+-- idempotency_key  text
+--
+-- The history has no index on keys, so this reads all dead jobs, and after a match, the later jobs.
+--
+-- Returns `id`, or no row.
+-- Index   jobs_completed_unsuccessful, in every partition
+WITH dead AS MATERIALIZED (
+    SELECT max(job.id) AS id
+    FROM jobs_completed AS job
+    WHERE job.status = 'dead'
+        AND job.job_name = ANY (%(job_names)s::text[])
+        AND (job.tenant_id, @key_of(job)) = (%(tenant_id)s::bigint, %(idempotency_key)s::text)
+)
+SELECT dead.id
+FROM dead
+WHERE CASE WHEN dead.id IS NOT NULL THEN (
+    SELECT true
+    FROM jobs_completed AS later
+    WHERE later.id > dead.id
+        AND later.job_name = ANY (%(job_names)s::text[])
+        AND (later.tenant_id, @key_of(later)) = (%(tenant_id)s::bigint, %(idempotency_key)s::text)
+    LIMIT 1
+) IS NULL END
+
+
 -- keys/prune_keys: delete up to `limit` keys whose period is over and whose job has started.
 --
 -- limit  int  at least 1

@@ -1,31 +1,39 @@
 """The origin: a row that says which database the jobs run in, so that a copy is recognized.
 
-A copy keeps the row, which then describes another database. The row identifies the database in two
-ways, because each ordinary operation changes one of them. Only a copy differs in both:
+A copy keeps the row, which then describes another database. No single fact tells, because a
+server's identifier is shared by all servers from one disk or machine image. So the row has four,
+and ``is_copy`` accepts what an ordinary operation changes:
 
-==============================================  ================  =======
-After                                           Cluster and name  Storage
-==============================================  ================  =======
-A restart or a failover                         same              same
-A restore over the original, or after dropdb    same              new
-``pg_upgrade``, or renaming the database        new               same
-A dump or a clone, restored anywhere else       new               new
-==============================================  ================  =======
+==========================================  ================  =======  =======  ==========
+After                                       Cluster and name  Storage  Address  SECRET_KEY
+==========================================  ================  =======  =======  ==========
+A failover                                  same              same     new      same
+Replacing the key                           same              same     same     new
+``pg_upgrade``, or renaming the database    new               same     any      same
+A restore over the original                 same              new      same     any
+==========================================  ================  =======  =======  ==========
 
-The row is written again at each connection, so one such operation can follow another. A disk
-snapshot looks like a failover, and needs the mark in environment.py.
+The row is updated after each of these, so one can follow another. It isn't written otherwise,
+because in a blue/green upgrade, a replicated write gives it new storage in a new cluster.
+
+A disk copy that is used with the original's key looks like a failover, and needs the mark in
+environment.py.
 """
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 from typing import Final
 
 import psycopg
 from django import db
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.crypto import salted_hmac
 
 from ..adapters.django_tests import is_test_run
-from .execute import Executor, execute, fetch_row, fetch_rows, fetch_value, open_transaction
+from .execute import Executor, execute, fetch_row, fetch_rows, fetch_value, protect_transaction
 
 #: How a server refuses a function that is revoked, missing or not implemented.
 _REFUSALS: Final = (
@@ -34,6 +42,9 @@ _REFUSALS: Final = (
     db.ProgrammingError,
     db.NotSupportedError,
 )
+
+#: The row keeps this many addresses, and as many keys. A site may get a new login at each deploy.
+_MAX_RECORDED: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +57,24 @@ class OriginTable:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
-    """The stored cluster and name, and how this database compares with the origin."""
+class Sighting:
+    """A database as some processes have seen it.
+
+    Attributes:
+        addresses: the logins, hosts and ports by which they have connected, oldest first.
+        keys: digests of their ``SECRET_KEY`` and its fallbacks. A worker may have none.
+    """
 
     cluster_id: str
     database_name: str
-    has_same_name: bool
+    addresses: list[str]
+    keys: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Origin(Sighting):
+    """The stored row. ``has_same_storage`` means that it was written here, not loaded."""
+
     has_same_storage: bool
 
 
@@ -70,6 +93,22 @@ class Provenance:
     is_incomplete: bool = False
 
 
+def is_copy(origin: Origin, here: Sighting) -> bool:
+    """Return whether the database that this process sees is not the one that the row describes."""
+    is_elsewhere = _share_nothing(origin.addresses, here.addresses)
+    if origin.has_same_storage:
+        return is_elsewhere and _share_nothing(origin.keys, here.keys)
+    return is_elsewhere or not _has_same_place(origin, here)
+
+
+def _share_nothing(recorded: list[str], own: list[str]) -> bool:
+    return bool(recorded and own) and set(recorded).isdisjoint(own)
+
+
+def _has_same_place(origin: Origin, here: Sighting) -> bool:
+    return (origin.cluster_id, origin.database_name) == (here.cluster_id, here.database_name)
+
+
 def read_provenance(connection: Executor) -> Provenance:
     """Compare a database with its origin. A role that may not read that learns nothing."""
     # A test database may be a clone, or have a fixture from dumpdata.
@@ -78,14 +117,12 @@ def read_provenance(connection: Executor) -> Provenance:
     table = inspect_origin_table(connection)
     if not table.is_complete:
         return Provenance(is_incomplete=True)
-    row = compare_origin(connection) if table.may_read else None
-    if row is None:
+    origin = read_origin(connection) if table.may_read else None
+    if origin is None:
         return Provenance()
-    if row.has_same_storage:
-        return Provenance(is_original=True)
-    if row.has_same_name and row.cluster_id == read_cluster_id(connection):
-        return Provenance(is_original=True)
-    return Provenance(copy_of=row.database_name)
+    if is_copy(origin, _look_around(connection)):
+        return Provenance(copy_of=origin.database_name)
+    return Provenance(is_original=True)
 
 
 def may_store_origin(connection: Executor) -> bool:
@@ -95,7 +132,47 @@ def may_store_origin(connection: Executor) -> bool:
 
 def store_origin(connection: Executor) -> None:
     """Record this database as the one that the jobs run in. Don't call it in a savepoint."""
-    execute(connection, "maintain/store_origin", {"cluster_id": read_cluster_id(connection)})
+    here = _look_around(connection)
+    origin = read_origin(connection)
+    clients = {"addresses": here.addresses, "keys": here.keys}
+    # A copy that is accepted forgets the original's processes.
+    if origin and not is_copy(origin, here):
+        is_known = {*here.addresses, *here.keys} <= {*origin.addresses, *origin.keys}
+        if is_known and origin.has_same_storage and _has_same_place(origin, here):
+            return
+        clients = {
+            "addresses": _extend(origin.addresses, here.addresses),
+            "keys": _extend(origin.keys, here.keys),
+        }
+    params = {"cluster_id": here.cluster_id, "clients": json.dumps(clients)}
+    execute(connection, "maintain/store_origin", params)
+
+
+def _extend(recorded: list[str], own: list[str]) -> list[str]:
+    return [*(value for value in recorded if value not in own), *own][-_MAX_RECORDED:]
+
+
+def _look_around(connection: Executor) -> Sighting:
+    """Describe the database as this process sees it."""
+    with connection.cursor() as cursor:
+        info = cursor.connection.info
+    return Sighting(
+        cluster_id=identify_cluster(connection),
+        database_name=read_database_name(connection),
+        addresses=[f"{info.user}@{info.host}:{info.port}"],
+        keys=_digest_secret_keys(),
+    )
+
+
+def _digest_secret_keys() -> list[str]:
+    try:
+        secrets = [*settings.SECRET_KEY_FALLBACKS[: _MAX_RECORDED - 1], settings.SECRET_KEY]
+    except ImproperlyConfigured:
+        return []
+    signatures = (
+        salted_hmac("django_pgjobs.origin", "", key, algorithm="sha256") for key in secrets
+    )
+    return [signature.hexdigest()[:8] for signature in signatures]
 
 
 def has_run_jobs(connection: Executor) -> bool:
@@ -103,19 +180,31 @@ def has_run_jobs(connection: Executor) -> bool:
     return bool(fetch_value(connection, "observe/has_run_jobs", {}))
 
 
-def read_cluster_id(connection: Executor) -> str:
+def identify_cluster(connection: Executor) -> str:
     """Return the server's system identifier, or its address if it refuses to tell."""
+    if cluster_id := read_cluster_id(connection):
+        return cluster_id
+    with connection.cursor() as cursor:
+        return f"{cursor.connection.info.host}:{cursor.connection.info.port}"
+
+
+def read_cluster_id(connection: Executor) -> str | None:
+    """Return the server's system identifier, or None if it refuses to tell."""
     try:
-        with open_transaction(connection):
+        with protect_transaction(connection):
             return str(fetch_value(connection, "observe/read_cluster_id", {}))
     except _REFUSALS:
-        with connection.cursor() as cursor:
-            return f"{cursor.connection.info.host}:{cursor.connection.info.port}"
+        return None
 
 
-def compare_origin(connection: Executor) -> Comparison | None:
-    """Compare this database with the origin, or return None if there is none."""
-    rows = fetch_rows(connection, "observe/compare_origin", {}, Comparison)
+def read_database_name(connection: Executor) -> str:
+    """Return the server's name for the database. The client's may be a pooler's alias."""
+    return str(fetch_value(connection, "observe/read_database_name", {}))
+
+
+def read_origin(connection: Executor) -> Origin | None:
+    """Return the stored row, if there is one."""
+    rows = fetch_rows(connection, "observe/read_origin", {}, Origin)
     return rows[0] if rows else None
 
 

@@ -15,37 +15,51 @@ SELECT to_regclass('pgjobs_origin_pkey') IS NOT NULL AS is_complete,
 FROM to_regclass('pgjobs_origin') AS origin (id)
 
 
--- observe/compare_origin: compare this database with the one that the jobs have run in.
+-- observe/read_origin: read which database the jobs have run in.
 --
 -- OIDs alone would not do: two fresh clusters that restore the same dump assign the same ones. So the storage id
 -- includes the row's xmin, which freezing and pg_upgrade keep.
 --
--- Returns the stored `cluster_id` and `database_name`, `has_same_name` and `has_same_storage`, or no row.
+-- The clients count only if they were written with the rest of the row. Before `migrate`, their column may be missing.
+--
+-- Returns the fields of store.origin.Origin, or no row.
 -- Index   pgjobs_origin_pkey
 SELECT origin.cluster_id, origin.database_name,
-    origin.database_name = here.datname AS has_same_name,
+    ARRAY(SELECT jsonb_array_elements_text(stored.clients -> 'addresses')) AS addresses,
+    ARRAY(SELECT jsonb_array_elements_text(stored.clients -> 'keys')) AS keys,
     origin.storage_id = concat_ws('/', here.oid, origin.tableoid, origin.xmin) AS has_same_storage
 FROM pgjobs_origin AS origin
 JOIN pg_database AS here ON here.datname = current_database()
+LEFT JOIN LATERAL (SELECT to_jsonb(origin) -> 'clients' AS clients) AS stored
+    ON stored.clients ->> 'storage_id' = origin.storage_id
 WHERE origin.id = 1
+
+
+-- observe/read_database_name: read the name that the server has for this database.
+--
+-- Returns `name`.
+-- Locks   nothing.
+SELECT current_database()::text AS name
 
 
 -- maintain/store_origin: record this database as the one that the jobs run in.
 --
 -- cluster_id  text
+-- clients     jsonb  `addresses` and `keys`
 --
 -- It must not run in a savepoint, whose rows get another xmin than the transaction's id.
 --
 -- Returns nothing.
 -- Locks   the row of pgjobs_origin, until commit. It waits for that row, and holds no other lock meanwhile.
 -- Index   pgjobs_origin_pkey
-INSERT INTO pgjobs_origin (id, cluster_id, database_name, storage_id)
-SELECT 1, %(cluster_id)s::text, here.datname,
-    concat_ws('/', here.oid, 'pgjobs_origin'::regclass::oid, pg_current_xact_id()::xid)
-FROM pg_database AS here
+INSERT INTO pgjobs_origin (id, cluster_id, database_name, storage_id, clients)
+SELECT 1, %(cluster_id)s::text, here.datname, storage.id, %(clients)s::jsonb || jsonb_build_object('storage_id', storage.id)
+FROM pg_database AS here,
+    concat_ws('/', here.oid, 'pgjobs_origin'::regclass::oid, pg_current_xact_id()::xid) AS storage (id)
 WHERE here.datname = current_database()
 ON CONFLICT (id) DO UPDATE
-SET cluster_id = excluded.cluster_id, database_name = excluded.database_name, storage_id = excluded.storage_id
+SET cluster_id = excluded.cluster_id, database_name = excluded.database_name, storage_id = excluded.storage_id,
+    clients = excluded.clients
 
 
 -- observe/has_run_jobs: tell whether a worker is registered, or a finished job was ever claimed.

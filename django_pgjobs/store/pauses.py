@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
-from .execute import Executor, fetch_rows, fetch_values
+from .execute import Executor, execute, fetch_rows, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,3 +39,9 @@ def release_resumed_jobs(connection: Executor, *, limit: int) -> list[str]:
 def end_tenant_pauses(connection: Executor) -> list[str]:
     """Resume the tenants whose pause has expired; return their ids as text."""
     return fetch_values(connection, "maintain/end_tenant_pauses", {})
+
+
+def extend_job_pauses(connection: Executor, aliases: str) -> None:
+    """Keep renamed jobs paused."""
+    if aliases != "{}":
+        execute(connection, "job_names/extend_job_pauses", {"aliases": aliases})

@@ -86,3 +86,22 @@ recorded AS (
 )
 SELECT due.tenant_id::text AS tenant_id
 FROM due
+
+
+-- job_names/extend_job_pauses: let each pause cover the names that its job has got since.
+--
+-- aliases  jsonb  see names_of
+--
+-- Returns nothing.
+-- Locks   the pgjobs_job_pauses rows that change, waiting, until commit.
+UPDATE pgjobs_job_pauses AS pause
+SET job_names = pause.job_names || added.names
+FROM (
+    SELECT earlier.job_name, array_agg(known.name) AS names
+    FROM pgjobs_job_pauses AS earlier
+    CROSS JOIN LATERAL unnest(@names_of(earlier.job_name, %(aliases)s::jsonb)) AS known (name)
+    WHERE known.name <> ALL (earlier.job_names)
+        AND earlier.is_of_former_name IS NOT TRUE
+    GROUP BY earlier.job_name
+) AS added
+WHERE pause.job_name = added.job_name AND added.names[1] <> ALL (pause.job_names)

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from .execute import Executor, JobId, execute, fetch_rows
 
 
 @dataclass(frozen=True, slots=True)
 class Reassignment:
-    """A job, its new tenant, and the key of that tenant to store with it."""
+    """A job, its new tenant, and the key of that tenant to store with it.
+
+    ``payload`` has its arguments if they had to be encrypted again for that tenant.
+    """
 
     id: JobId
     tenant_id: int
     tenant_key: str | None
+    payload: dict[str, Any] | None = None
 
 
 @dataclass(frozen=True, slots=True)

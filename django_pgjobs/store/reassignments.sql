@@ -4,19 +4,18 @@
 -- tenants  bigint[]  the new tenant of each
 -- aliases  jsonb     see names_of
 --
--- Returns `id` of each job, `is_bound` (it has values that only its own tenant can read), `is_key_taken`,
+-- Returns `id` of each job, `is_bound` (it has files, or encrypted values besides its arguments), `is_key_taken`,
 -- and `is_group_taken` (it has started, and so has a job of the group that it would join).
 -- Locks   nothing.
 -- Index   jobs_active_pkey, jobs_active_idempotency, job_places_pkey
 SELECT job.id,
     -- Every token of Fernet starts like this.
     concat(
-        job.payload,
         ARRAY(SELECT step FROM pgjobs_steps AS step WHERE step.job_id = job.id),
         ARRAY(SELECT sent FROM pgjobs_messages AS sent WHERE sent.job_id = job.id),
         ARRAY(SELECT saved.cursor FROM job_cursors AS saved WHERE saved.job_id = job.id),
         ARRAY(SELECT chunk.text FROM pgjobs_output AS chunk WHERE chunk.job_id = job.id)
-    ) ~ 'gAAAAA|"[$]file"' AS is_bound,
+    ) ~ 'gAAAAA|"[$]file"' OR job.payload::text ~ '"[$]file"' AS is_bound,
     CASE
         WHEN NOT @has_key(job) THEN false
         WHEN @is_debounced(job) THEN EXISTS (

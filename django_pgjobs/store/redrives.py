@@ -14,6 +14,7 @@ from .administer import RenamedJob
 from .execute import (
     Executor,
     JobId,
+    execute,
     fetch_row,
     fetch_rows,
     fetch_values,
@@ -128,3 +129,8 @@ def count_redrive_outcomes(
     """Count the outcomes of redriven jobs."""
     params = {"ids": list(ids), "since": since}
     return fetch_row(connection, "administer/count_redrive_outcomes", params, OutcomeCounts)
+
+
+def mark_offboarded(connection: Executor, ids: Sequence[JobId]) -> None:
+    """Keep finished jobs from being reported, and from a redrive that doesn't name them."""
+    execute(connection, "administer/mark_offboarded", {"ids": list(ids)})

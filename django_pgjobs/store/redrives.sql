@@ -73,7 +73,7 @@ returned AS (
         @redriven_key(found),
         @keeping_time(
             found,
-            @overruling(found, found.meta - 'former_key' - 'expired_key' - 'forfeited' - 'expiring_claim' - 'celery_retry' - 'outages' - 'split' - 'queued_mail' - 'own_error' - 'prepaid' #- '{reruns,count}')
+            @overruling(found, found.meta - 'former_key' - 'expired_key' - 'forfeited' - 'expiring_claim' - 'celery_retry' - 'outages' - 'split' - 'queued_mail' - 'offboarded' - 'own_error' - 'prepaid' #- '{reruns,count}')
         ),
         found.generation + 1,
         CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END
@@ -224,3 +224,15 @@ LEFT JOIN LATERAL (
         AND recovery.job_id = wanted.id
     LIMIT 1
 ) AS finished ON true
+
+
+-- administer/mark_offboarded: mark finished jobs as those of an offboarded tenant.
+--
+-- ids  bigint[]
+--
+-- Returns nothing.
+-- Locks   jobs_completed rows, until commit. It waits for them.
+-- Index   jobs_completed_pkey, in every partition
+UPDATE jobs_completed
+SET meta = coalesce(jobs_completed.meta, '{}') || '{"offboarded": true}'
+WHERE jobs_completed.id = ANY (ARRAY(SELECT unnest(%(ids)s::bigint[])))

@@ -249,9 +249,14 @@ def find_timezone(connection: Executor, name: str, tenant_id: int) -> str | None
     return zones[0] if zones else None
 
 
-def may_set_tenant_key(connection: Executor) -> bool:
-    """Return whether the column for a schedule's tenant key has been migrated and granted."""
-    return any(fetch_values(connection, "schedules/may_set_tenant_key", {}))
+def may_set_column(connection: Executor, name: str) -> bool:
+    """Return whether a column has been migrated, and granted to this database role."""
+    return any(fetch_values(connection, "schedules/may_set_column", {"name": name}))
+
+
+def set_key_order(connection: Executor, schedule_id: int, key_order: str | None) -> None:
+    """Store the order of the dict keys in a schedule's payload."""
+    execute(connection, "schedules/set_key_order", {"id": schedule_id, "key_order": key_order})
 
 
 def has_one_at_a_time(connection: Executor) -> bool:

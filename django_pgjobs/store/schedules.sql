@@ -151,6 +151,7 @@ enqueued AS (
         coalesce(cron_schedules.max_attempts, given.max_attempts),
         given.meta || jsonb_strip_nulls(jsonb_build_object(
             'tenant_key', whole.columns -> 'tenant_key',
+            'key_order', CASE WHEN cron_schedules.owner = '' THEN whole.columns -> 'key_order' END,
             'expires_in', CASE WHEN @has_key(given) THEN extract(epoch FROM cron_schedules.expires)::float8 END,
             'exclusive', CASE WHEN cron_schedules.overlap <> 'allow' OR whole.columns -> 'one_at_a_time' = 'true' THEN cron_schedules.id END
         )),
@@ -306,14 +307,16 @@ WHERE cron_schedules.name = %(name)s::text
     AND cron_schedules.tenant_id = %(tenant_id)s::bigint
 
 
--- schedules/may_set_tenant_key: check whether the column tenant_key exists, and this role may write it.
+-- schedules/may_set_column: check whether a column exists, and this role may write it.
+--
+-- name  text
 --
 -- Returns one boolean, or no row before the column's migration.
 -- Locks   nothing.
 SELECT has_column_privilege(pg_attribute.attrelid, pg_attribute.attnum, 'UPDATE') AS may_set
 FROM pg_attribute
 WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
-    AND pg_attribute.attname = 'tenant_key'
+    AND pg_attribute.attname = %(name)s::text
 
 
 -- schedules/has_one_at_a_time: check whether the column one_at_a_time exists.
@@ -324,6 +327,20 @@ SELECT true AS is_migrated
 FROM pg_attribute
 WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
     AND pg_attribute.attname = 'one_at_a_time'
+
+
+-- schedules/set_key_order: store the order of the dict keys in a schedule's payload.
+--
+-- id         bigint
+-- key_order  text    null if jsonb keeps it
+--
+-- Returns nothing.
+-- Locks   the schedule until commit, if the order changes.
+-- Index   cron_schedules_pkey
+UPDATE cron_schedules
+SET key_order = %(key_order)s::text
+WHERE cron_schedules.id = %(id)s::bigint
+    AND cron_schedules.key_order IS DISTINCT FROM %(key_order)s::text
 
 
 -- schedules/set_tenant_key: store the key of a schedule's tenant.

@@ -1,14 +1,14 @@
-"""Marks: what is known about a step besides its outcome. An ordinary step writes none.
+"""Marks: what is known about a step besides its outcome.
 
 A step is *unreached* if it is unfinished and the handler has returned without calling it again.
-Its failure is *fatal* if it has ended the attempt. It has *stopped early* if its function saw a
-cancellation and returned, and it is *unstorable* if its function returned a value that can't be
-stored.
+Its failure is *fatal* if it has ended the attempt. It is *unstorable* if its function returned a
+value that can't be stored.
 """
 
 from __future__ import annotations
 
-from .execute import Executor, execute, run
+from .execute import Executor, execute, execute_alone, run
+from .handlers import has_transaction
 from .steps import Step
 
 
@@ -22,10 +22,25 @@ def open_step(
         "name": step.name,
         "position": step.position,
         "is_started": step.is_started,
-        "stopped_early": step.stopped_early,
+        "is_parallel": step.is_parallel,
+        "saw_cancellation": step.saw_cancellation,
+        "is_alone": not has_transaction(connection),
         "is_unstorable": is_unstorable,
     }
     return bool(run(connection, "steps/open_step", params))
+
+
+def mark_started(
+    connection: Executor, job_id: int, fence_token: int, name: str, *, is_started: bool
+) -> bool:
+    """Record whether an open step may have had its effect; return False if the lease is lost."""
+    params = {"job_id": job_id, "fence_token": fence_token, "name": name, "is_started": is_started}
+    return bool(run(connection, "steps/mark_started", params))
+
+
+def use_read_committed(connection: Executor) -> None:
+    """Let the transaction that has just begun see marks that are committed later."""
+    execute_alone(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
 
 
 def mark_unreached(connection: Executor, job_id: int, fence_token: int, names: list[str]) -> None:

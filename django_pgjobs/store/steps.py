@@ -1,4 +1,4 @@
-"""Steps: the recorded progress of a job, its waits, and the messages sent to it.
+"""Steps: the recorded progress of a job, and its waits.
 
 A *wait* is a step at which the job is suspended until something happens. Its ``kind`` says what
 that is: ``sleep`` for a time, ``receive`` for a message, and ``job`` or ``batch`` for the end of
@@ -14,12 +14,11 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ..exceptions import EnqueueError
-from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
 from .handlers import has_transaction, recheck_job
 
-#: The number of messages that a job can have without having received them.
-MAX_UNREAD: Final = 1_000
+#: The kind of a row that holds the answer of ``context.patched()``.
+PATCH: Final = "patch"
 
 
 @dataclass(slots=True)
@@ -53,6 +52,13 @@ class Step:
     is_unreached: bool = False
     #: The base class that a replay raises, if the class of its exception is missing.
     replayed_as: str | None = None
+    deadline: datetime | None = None
+    #: Another task or thread than the handler's own has called it. None if that is unknown.
+    is_parallel: bool | None = None
+    #: It runs at most once, and its function saw a cancellation.
+    saw_cancellation: bool = False
+    #: For a wait that has returned outcomes, the statuses other than completed, as JSON by id.
+    unsuccessful: str | None = None
 
     @property
     def is_unfinished(self) -> bool:
@@ -94,12 +100,14 @@ class Wait:
     Attributes:
         time_left: the time until its deadline; None if it has none.
         message: the name of the oldest unread message for it, if any. ``payload`` is its value.
+        ends_at: when that message was sent, or else the deadline.
         unread_for: for a ``receive``, the age of the job's newest unread message of any name.
     """
 
     time_left: timedelta | None
     message: str | None
     payload: str | None
+    ends_at: datetime | None
     unread_for: timedelta | None
 
 
@@ -109,7 +117,7 @@ class AwaitedState:
 
     Attributes:
         is_known: it exists.
-        has_lost_results: a result was erased, or deleted without being saved.
+        has_lost_jobs: one of its jobs was deleted without its status being saved.
         size: the size of the outcomes.
         outcomes: a JSON array of [id, name, status, result, error]; None if it is unfinished, or
             if they are too large.
@@ -118,19 +126,11 @@ class AwaitedState:
     """
 
     is_known: bool = True
-    has_lost_results: bool = False
+    has_lost_jobs: bool = False
     size: int = 0
     outcomes: str | None = None
     successor_id: int | None = None
     is_circular: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Recipient:
-    """The job that a message is for."""
-
-    job_name: str
-    tenant_id: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +163,7 @@ def save_step(
         "error": step.error,
         "retries": step.retries,
         "message": step.message,
+        "unsuccessful": step.unsuccessful,
         "backoff": _seconds(step.time_left) if step.error else None,
     }
     rows = run(connection, "steps/save_step", params)
@@ -200,6 +201,7 @@ def begin_wait(
         "awaited_id": step.awaited_id,
         "message": step.message,
         "is_watched": is_watched,
+        "is_parallel": step.is_parallel,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
 
@@ -274,39 +276,11 @@ def read_awaited(
     return fetch_rows(connection, "steps/read_awaited", params, AwaitedState)[0]
 
 
-def find_recipient(connection: Executor, job_id: int) -> Recipient | None:
-    """Return an unfinished job, or None."""
-    rows = fetch_rows(connection, "steps/find_recipient", {"job_id": job_id}, Recipient)
-    return next(iter(rows), None)
-
-
-def insert_message(
-    connection: Executor,
-    job_id: int,
-    name: str,
-    payload: str,
-    key: str | None = None,
-    *,
-    topic: str | None = None,
-) -> bool | None:
-    """Store a message. Return whether it was accepted, or None if the job is finished or gone.
-
-    ``name`` is unique within the job, and ``topic`` is the name that the message was sent with.
-    ``key`` is unique within the topic.
-    """
-    params = {"job_id": job_id, "name": name, "topic": topic or name, "key": key}
-    rows = run(
-        connection, "steps/insert_message", params | {"payload": payload, "limit": MAX_UNREAD}
-    )
-    if not rows:
-        return None
-    is_accepted, is_full = rows[0]
-    if is_full:
-        raise EnqueueError(
-            f"Job {job_id} already has {MAX_UNREAD} unread messages. Send this one again after "
-            "the job has received some."
-        )
-    return bool(is_accepted)
+def read_awaited_end(connection: Executor, step: Step) -> datetime | None:
+    """Return when the job or batch that a step waits for has finished, if its history says so."""
+    params = {"awaited_id": step.awaited_id, "kind": step.kind}
+    ended_at: datetime | None = fetch_value(connection, "steps/read_awaited_end", params)
+    return ended_at
 
 
 def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:

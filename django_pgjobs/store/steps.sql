@@ -24,7 +24,11 @@ SELECT step.name,
     ) AS is_started,
     step.stopped_early IS TRUE AS stopped_early,
     step.unreached_at IS NOT NULL AS is_unreached,
-    step.replayed_as
+    step.replayed_as,
+    step.deadline,
+    step.is_parallel,
+    step.saw_cancellation IS TRUE AND step.started_generation IS NOT NULL AS saw_cancellation,
+    step.unsuccessful::text AS unsuccessful
 FROM pgjobs_steps AS step
 WHERE step.job_id = %(job_id)s::bigint
 ORDER BY step.finished_at, step.position
@@ -55,6 +59,7 @@ CROSS JOIN LATERAL (SELECT FROM pgjobs_steps AS step WHERE step.job_id = given.i
 -- retries      int
 -- backoff      interval  until its next try, or null
 -- message      text      the message that a wait has received
+-- unsuccessful  jsonb    the statuses that a wait for jobs has returned, apart from completed; otherwise null
 --
 -- The job's row in job_cursors does the fencing, as in save_cursor. The next attempt takes that row over before
 -- it reads the steps, so it either waits for this transaction or makes this statement write nothing. A result
@@ -103,7 +108,8 @@ saved AS (
         error = excluded.error,
         retries = excluded.retries,
         deadline = CASE step.kind WHEN 'step' THEN excluded.deadline ELSE step.deadline END,
-        message = %(message)s::text
+        message = %(message)s::text,
+        unsuccessful = %(unsuccessful)s::jsonb
     WHERE step.result IS NULL
         -- The attempt repeats a write whose response was lost.
         OR (step.claim, step.result) = (excluded.claim, excluded.result)
@@ -215,10 +221,10 @@ LEFT JOIN jobs_active AS waiter ON waiter.id = %(job_id)s::bigint
 --
 -- A batch includes the existing jobs that held the keys of its members, and the outcomes saved for deleted members.
 --
--- Returns one row. `is_known`: the job or batch exists. `has_lost_results`: one was erased, or deleted without being
+-- Returns one row. `is_known`: the job or batch exists. `has_lost_jobs`: one was deleted without its status being
 -- saved. `size`: of the outcomes. `outcomes`: a JSON array of [id, name, status, result, error]; null if unfinished or
 -- too large. They are measured one by one, because building the array takes several times their size in memory.
--- `successor_id`: the job that has superseded the awaited job. If that is unknown, its result counts as lost.
+-- `successor_id`: the job that has superseded the awaited job. If that is unknown, it counts as lost.
 -- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
 WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
 finished AS MATERIALIZED (
@@ -248,8 +254,9 @@ reported AS MATERIALIZED (
 ),
 -- Leave out large results instead of failing, because the workflow may need only the statuses.
 ended AS MATERIALIZED (
-    SELECT reported.id, reported.job_name, reported.status, reported.error_message, reported.is_lost,
+    SELECT reported.id, reported.job_name, reported.status, reported.error_message,
         CASE
+            WHEN reported.is_lost AND reported.status = 'completed' THEN '{"$unkept": "It was erased or deleted."}'
             WHEN reported.result_size > %(large_bytes)s::bigint
                 AND sum(reported.result_size + reported.other_size) OVER () > %(room_for_large)s::bigint
             THEN '{"$unkept": "The wait had no room for its large results. Read this one from the job, with get_job()."}'
@@ -262,14 +269,13 @@ measured AS MATERIALIZED (
     FROM ended
 )
 SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (SELECT FROM ended) AS is_known,
-    EXISTS (SELECT FROM ended WHERE ended.is_lost)
-        OR EXISTS (SELECT FROM superseded WHERE superseded.successor_id IS NULL)
+    EXISTS (SELECT FROM superseded WHERE superseded.successor_id IS NULL)
         OR EXISTS (
             TABLE singles
             EXCEPT SELECT finished.id FROM finished
             EXCEPT SELECT found.id FROM found
             EXCEPT SELECT unfinished.id FROM unfinished
-        ) AS has_lost_results,
+        ) AS has_lost_jobs,
     measured.size,
     CASE WHEN measured.size <= %(max_bytes)s::bigint AND NOT EXISTS (SELECT FROM unfinished) THEN (
         SELECT coalesce(
@@ -285,94 +291,17 @@ SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (
 FROM measured
 
 
--- steps/find_recipient: find the unfinished job that a message is for.
+-- steps/read_awaited_end: read when the job, or the last member of the batch, that a job waits for has finished.
 --
--- job_id  bigint
+-- awaited_id  bigint
+-- kind        text    job or batch
 --
--- Returns its `job_name` and `tenant_id`, or no row.
--- Index   jobs_active_pkey
-SELECT jobs_active.job_name,
-    jobs_active.tenant_id
-FROM jobs_active
-WHERE jobs_active.id = %(job_id)s::bigint
-
-
--- steps/insert_message: store a message for an unfinished job, in the sender's transaction.
---
--- job_id   bigint
--- name     text    unique within the job
--- topic    text    the name that it was sent with
--- key      text    unique within the topic, or null
--- payload  text
--- limit    int     the most unread messages; concurrent senders can exceed it
---
--- The job's row is usually not locked, so that an open transaction doesn't hold up the job. There are two exceptions.
--- If the tenant is moving to another shard, the lock ensures that the move takes the message along, or that this
--- statement no longer finds the job. If the job could still be replaced, the lock ensures that its new arguments
--- don't get the message.
---
--- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that
--- races the deadline, the primary key decides: see close_message. That works only for a topic's first message, because
--- a worker can't know the primary keys of later ones. So those take an advisory lock: see wait_for_streams.
---
--- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
--- because the job `is_full`; no row if the job is not here.
--- Locks   the new row and that lock, until commit. Waits for an open transaction that has sent the same message.
---         In the two cases above, it first waits for a shared lock on the job's row.
--- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
-WITH job AS MATERIALIZED (
-    SELECT jobs_active.id,
-        jobs_active.tenant_id
-    FROM jobs_active
-    WHERE jobs_active.id = %(job_id)s::bigint
-        AND CASE
-            WHEN jobs_active.started_at IS NULL AND @key_of(jobs_active) IS NOT NULL
-                THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR SHARE)
-            WHEN EXISTS (SELECT FROM tenant_holds WHERE tenant_holds.tenant_id = jobs_active.tenant_id)
-                THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR KEY SHARE)
-            ELSE true
-        END
-),
-earlier AS MATERIALIZED (
-    SELECT coalesce(max(message.position), 0) AS position,
-        count(*) FILTER (WHERE message.name NOT IN (@read_messages(%(job_id)s::bigint))) >= %(limit)s::integer AS is_full,
-        bool_or(message.name = %(name)s::text OR (message.topic, message.key) = (%(topic)s::text, %(key)s::text))
-            IS TRUE AS is_duplicate
-    FROM pgjobs_messages AS message
-    WHERE message.job_id = %(job_id)s::bigint
-),
--- A job at its limit of unread messages still accepts the first message for its current wait. Otherwise it could never
--- move on and read the others.
-verdict AS MATERIALIZED (
-    SELECT earlier.is_full AND NOT earlier.is_duplicate AND NOT EXISTS (
-        SELECT FROM pgjobs_steps AS step
-        WHERE step.job_id = %(job_id)s::bigint AND step.finished_at IS NULL AND @awaits(step, %(name)s::text)
-    ) AS is_full
-    FROM earlier
-),
-sent AS (
-    INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name, payload, topic, key, position)
-    SELECT job.id, job.tenant_id, statement_timestamp(), true, %(name)s::text, %(payload)s::text,
-        %(topic)s::text, %(key)s::text, earlier.position + 1
-    FROM job, earlier, verdict
-    WHERE NOT (verdict.is_full OR earlier.is_duplicate)
-        AND NOT EXISTS (
-            SELECT FROM pgjobs_steps AS step
-            WHERE step.job_id = %(job_id)s::bigint
-                AND step.name = %(topic)s::text
-                AND step.topics IS NULL
-                AND step.message IS NULL
-                AND step.kind = 'receive'
-                AND step.deadline <= statement_timestamp()
-        )
-    ON CONFLICT DO NOTHING
-    RETURNING CASE
-        WHEN %(name)s::text <> %(topic)s::text THEN pg_advisory_xact_lock_shared(@stream_lock(job_id, %(topic)s::text))
-    END
-)
-SELECT EXISTS (SELECT FROM sent) AS is_accepted,
-    verdict.is_full
-FROM job, verdict
+-- Returns `ended_at`, which is null if none of them is in the history.
+WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint)
+SELECT greatest(
+    (SELECT max(job.completed_at) FROM @finished_jobs(ARRAY(SELECT singles.id FROM singles)) AS job),
+    (SELECT max(member.completed_at) FROM pgjobs_read_members((SELECT batch.id FROM batch), with_successes => true) AS member)
+) AS ended_at
 
 
 -- steps/resume_jobs: make suspended jobs pending, because what they wait for has happened.
@@ -580,7 +509,8 @@ reopened AS (
         fatal_claim = NULL,
         stopped_early = NULL,
         is_unstorable = NULL,
-        replayed_as = NULL
+        replayed_as = NULL,
+        saw_cancellation = NULL
     FROM steps
     WHERE step.job_id = %(job_id)s::bigint
         AND step.name = steps.name

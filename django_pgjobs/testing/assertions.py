@@ -218,6 +218,7 @@ def _find_unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     """Return the unfinished jobs that match the request's options."""
     options = request.options
     lookups = {column.name: getattr(options, column.option) for column in COLUMNS if column.option}
+    lookups["idempotency_key"] = options.key
     lookups["scheduled_at"] = _expected_time(
         at=options.at, delay=options.delay, start=F("created_at")
     )

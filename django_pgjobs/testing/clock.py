@@ -1,7 +1,7 @@
 """Time travel for tests: move the timestamps of existing rows into the past.
 
-No clock is changed. Any process that reads the rows afterward finds them due, while new rows still
-get the current time.
+Any process that reads the rows afterward finds them due, while new rows still get the current
+time. Only a workflow sees another clock (workflow_clock.py).
 
 A test may also *freeze* Python's clock with time-machine or freezegun, which our statements then
 follow. Suppose that it moves that clock by an hour and also calls ``advance("1 hour")``, in either
@@ -52,6 +52,7 @@ from ..store.quotas import count_backlogs, count_pending_jobs
 from ..utils.parsing import Duration, parse_duration
 from .frozen_clock import stopwatch
 from .session import CallersSession
+from .workflow_clock import advance_workflow_clocks
 
 _AGING_MODELS: Final = (
     ActiveJob,
@@ -79,7 +80,8 @@ _ALL: Final = 1_000_000
 def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | str] = ()) -> None:
     """Simulate the passage of time, so that delays, backoffs, leases and expiry times elapse.
 
-    No jobs run; call ``run_jobs`` to run those that are now due. Python's clock is not changed.
+    No jobs run; call ``run_jobs`` to run those that are now due. Python's clock moves only for a
+    workflow that has begun, and for the jobs that it then enqueues, while ``run_jobs`` runs them.
     If the test also moves a frozen clock by the same duration, that time passes only once.
 
     Args:
@@ -167,6 +169,7 @@ def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
     """Move all timestamps of the rows into the past."""
     if rows.model in {ActiveJob, CompletedJob}:
         _pin_uids(rows)
+        advance_workflow_clocks(rows, duration)
     instants = [
         field.name
         for field in rows.model._meta.concrete_fields

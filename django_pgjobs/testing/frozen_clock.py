@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from ..store.cached_plans import without_function_call
 from ..store.ddl import read_functions
+from ..utils.clock_lead import clock_lead
 
 _SERVER_CLOCK: Final = re.compile(r"\b(?:statement|clock)_timestamp\(\)")
 
@@ -26,9 +28,24 @@ _NEXT_OF_GROUP: Final = re.compile(r"(?:LATERAL )?pgjobs_next_of_group\(([^()]*)
 #: How much a clock that ticks may differ from the duration that a test has moved it by.
 _TOLERANCE: Final = timedelta(minutes=1)
 
+#: Has an item while ``run_jobs`` has moved a clock that the test doesn't control.
+_own_travels: Final[list[None]] = []
+
+
+@contextmanager
+def unfollowed() -> Iterator[None]:
+    """Keep the server's clock in the block, although time-machine has moved Python's."""
+    _own_travels.append(None)
+    try:
+        yield
+    finally:
+        _own_travels.pop()
+
 
 def is_frozen() -> bool:
     """Return whether time-machine or freezegun controls Python's clock, which may still tick."""
+    if _own_travels:
+        return False
     time_machine = sys.modules.get("time_machine")
     freezegun = sys.modules.get("freezegun.api")
     if time_machine is not None and time_machine.escape_hatch.is_travelling():
@@ -41,7 +58,7 @@ def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[s
 
     This also restarts the ``stopwatch``, which measures from the latest statement.
     """
-    now = datetime.now(UTC)
+    now = datetime.now(UTC) - (clock_lead.duration or timedelta(0))
     stopwatch.restart(now)
     if not is_frozen() or _BREAKER_STATEMENT.search(sql):
         return sql, params

@@ -107,7 +107,7 @@ def find_difference(
 ) -> str | None:
     """Describe how a replay has left the path of the attempt before it, or return None."""
     journal = context._journal
-    if detour is not None:
+    if detour := detour or (journal.refused_step if journal else None):
         return expected.explain(context, f"went on to {detour!r}")
     if expected.before is None:
         is_same = has_returned

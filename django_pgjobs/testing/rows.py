@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from django.db import connections
+from django.db.models import Func
 from django.utils import timezone
 
 from ..adapters.task_objects import Task, explain_other_backend, is_task, runs_as_job
@@ -22,12 +23,14 @@ from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import JobRequest
 from ..producer.options import NO_OPTIONS
+from ..schema.job_meta import RESULT_TOKEN
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus, Outcome
 from ..store.claim import ClaimedJob, claim_jobs_of_tenant
 from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
 from ..store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
+from ..utils.parsing import parse_id
 from .runs import helper_calls
 
 #: How long a delayed, retrying or snoozed job waits.
@@ -86,8 +89,12 @@ def make_job(
     elif target_status != JobStatus.SCHEDULED and job.definition.debounce:
         job = job.using(delay=timedelta(0))
     with helper_calls:
-        job_id = JobId(int(job.enqueue(*args, **kwargs).id))
+        job_id = JobId(parse_id(job.enqueue(*args, **kwargs).id))
         with on_shard_of(job_id):
+            if is_task(job):
+                # Without the random part, get_result() takes the id of the row.
+                meta = Func("meta", template=f"%(expressions)s - '{RESULT_TOKEN}'")
+                ActiveJob.objects.filter(pk=job_id).update(meta=meta)
             return _move_to_status(target_status, job_id)
 
 

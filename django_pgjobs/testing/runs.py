@@ -28,6 +28,7 @@ from ..handler.results import read_result, stored_result
 from ..handler.steps.journal import Journal, JournalHook
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
+from ..outcomes import ERRORS_AND_OUTCOMES
 from ..producer.handles.enqueued import get_job
 from ..producer.jobs import Job, JobRequest
 from ..shards import ask_for, selected_shards
@@ -47,7 +48,7 @@ _RUNS_PER_JOB: Final = 10
 
 #: The exceptions that ``raise_errors=False`` suppresses. A worker also records others as failures,
 #: such as KeyboardInterrupt and pytest's own outcomes, but those must end the test.
-_HANDLER_ERRORS: Final = (Exception, SystemExit, CancelledError)
+_HANDLER_ERRORS: Final = (*ERRORS_AND_OUTCOMES, BaseExceptionGroup, SystemExit, CancelledError)
 
 logger = logging.getLogger("django_pgjobs")
 

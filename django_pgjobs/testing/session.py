@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from hashlib import blake2b
 from typing import Any, Final, Self
+from weakref import WeakKeyDictionary
 
 import psycopg
 from django.conf import settings
@@ -32,6 +33,9 @@ _READ_ACCESS: Final = """
         has_column_privilege(to_regclass('jobs_active'), 'progress', 'UPDATE')
             AND NOT current_setting('transaction_read_only')::boolean
 """
+
+#: The start of each prepared statement, by connection and name. Sessions may share a connection.
+_starts: Final[WeakKeyDictionary[psycopg.Connection[Any], dict[str, str]]] = WeakKeyDictionary()
 
 
 class CallersSession(Session):
@@ -141,7 +145,7 @@ class _PreparedStatements:
         self.is_lent = False
         self._connection = connection
         self._type_id: int | None = None
-        self._starts: dict[str, str] = {}
+        self._starts = _starts.setdefault(connection, {})
 
     def prepare(self, text: bytes) -> str:
         """Prepare a statement unless the session has it, and return its name."""
@@ -149,7 +153,8 @@ class _PreparedStatements:
         # the session's statements.
         if not self.is_known or self.is_lent or self._connection.prepare_threshold is not None:
             ((self._type_id, starts),) = self._execute(_LIST_PREPARED.encode()).fetchall()
-            self._starts = json.loads(starts or "{}")
+            self._starts.clear()
+            self._starts.update(json.loads(starts or "{}"))
             self.is_known = True
         name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
         # PostgreSQL plans again for new tables, but fails if a migration test recreates a type. So

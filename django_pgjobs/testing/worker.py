@@ -69,6 +69,7 @@ from ..worker.worker import Worker
 from .clock import recount_quotas
 from .connections import worker_connections
 from .session import CallersSession
+from .workflow_clock import on_own_clock
 
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
@@ -140,6 +141,8 @@ class InlineWorker(Worker):
     def __init__(self, settings: PgJobsSettings, registry: Registry) -> None:
         # Whether the latest claim has found no job.
         self._is_empty = False
+        # Whether an attempt has failed or snoozed since the expirer last ran.
+        self._may_have_late_retry = False
         options = WorkerOptions(
             queues={},
             is_strict=True,
@@ -213,7 +216,7 @@ class InlineWorker(Worker):
                     self._database_worker.claimer.take_step()
             if self._pools.attempts:
                 return self._pools.attempts.pop()
-            if self._is_empty and not self._unblock_held():
+            if self._is_empty and not (self._expire_late_retries() or self._unblock_held()):
                 recount_quotas()
                 return None
 
@@ -282,7 +285,7 @@ class InlineWorker(Worker):
         for member in attempt.chunk_members:
             # Collect the attempt and its outcome, instead of submitting them to the finisher.
             member.record = lambda *pair: ended.append(pair)
-        with self._session.lend(), worker_connections():
+        with on_own_clock(attempt), self._session.lend(), worker_connections():
             Context().run(self._execute, attempt)
             clean_connections()
         return ended
@@ -290,6 +293,7 @@ class InlineWorker(Worker):
     def finish(self, ended: Sequence[Submission]) -> None:
         """Record outcomes."""
         for attempt, outcome in ended:
+            self._may_have_late_retry |= isinstance(outcome, UnsuccessfulEnding)
             self._database_worker.finisher.submit(
                 attempt, self._with_longest_backoff(attempt, outcome)
             )
@@ -339,6 +343,14 @@ class InlineWorker(Worker):
         cap = settings.backoff_cap if ending.backoff_cap is None else ending.backoff_cap
         delay = longest_backoff(base, cap, attempt.context.attempt)
         return replace(ending, delay=delay, is_delay_fixed=True)
+
+    def _expire_late_retries(self) -> bool:
+        """Cancel the jobs that have failed after their expiry. Return whether there were any."""
+        if not self._may_have_late_retry:
+            return False
+        self._may_have_late_retry = False
+        expirer = Expirer(now=self._database_worker.claimer.now)
+        return bool(expirer.run_once(self._session.connection, batch_size=_ALL).touched)
 
     def _unblock_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""

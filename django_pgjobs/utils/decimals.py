@@ -1,8 +1,12 @@
-"""Run a job with the project's ``decimal`` context, which Python keeps for one thread only."""
+"""The project's ``decimal`` context applies in its jobs, but not to what this package computes.
+
+Python keeps a context for one thread only.
+"""
 
 from __future__ import annotations
 
 import decimal
+from contextlib import AbstractContextManager
 from typing import Final
 
 #: The options that decide a result. The flags only record what has happened.
@@ -21,6 +25,11 @@ _PYTHON_DEFAULTS: Final = decimal.Context(
 
 #: The context of the thread that loaded the project. Not a copy, so that it has later changes.
 _loaded: Final[list[decimal.Context]] = []
+
+
+def own_arithmetic() -> AbstractContextManager[decimal.Context]:
+    """Compute with Python's defaults in the block, whatever the project has chosen."""
+    return decimal.localcontext(_PYTHON_DEFAULTS)
 
 
 def note_decimal_context() -> None:

@@ -28,7 +28,7 @@ DEFERRED: Final = {
         "results",
         "shutdowns",
     ),
-    "handler.steps": ("calls", "journal", "unreached", "values", "waits"),
+    "handler.steps": ("calls", "journal", "order", "unreached", "unread", "values", "waits"),
     # The enqueue pipeline, and the handles that it returns.
     "producer": ("batches", "enqueueing", "fast_path", "meta", "routing", "tenants"),
     "producer.handles": ("enqueued", "output", "step_states"),

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -21,6 +21,7 @@ from django.dispatch import Signal
 from psycopg.pq import TransactionStatus
 
 from ..exceptions import JobTimeout
+from ..outcomes import ERRORS_AND_OUTCOMES
 
 Value = TypeVar("Value")
 
@@ -66,12 +67,18 @@ def observed_by(observer: str, manager: AbstractContextManager[Value]) -> Iterat
 
 def notify(signal: Signal, sender: object, **named: Any) -> list[tuple[Any, Any]]:
     """Like ``send_robust``, but let a timeout through, and don't raise if logging fails."""
-    if not signal.receivers:
-        return []
+    return notify_each(signal, sender, [named]) if signal.receivers else []
+
+
+def notify_each(
+    signal: Signal, sender: object, events: Iterable[dict[str, Any]]
+) -> list[tuple[Any, Any]]:
+    """Like ``notify``, with the arguments of each event."""
     already_handling = sys.exception()
     responses: list[tuple[Any, Any]] = []
     with observing("A signal receiver"):
-        responses = Signal.send_robust(signal, sender, **named)
+        for named in events:
+            responses += Signal.send_robust(signal, sender, **named)
     for _receiver, response in responses:
         if isinstance(response, Exception):
             _reraise_if_timeout(response, already_handling)
@@ -130,7 +137,7 @@ def _suppressing_errors(report: Callable[[], None]) -> Iterator[None]:
     was_broken = already_handling is not None and _has_broken_transaction()
     try:
         yield
-    except Exception as error:
+    except ERRORS_AND_OUTCOMES as error:
         _reraise_if_timeout(error, already_handling)
         if not was_broken and _has_broken_transaction():
             raise

@@ -77,6 +77,7 @@ class Attempt:
             clock. It is set only if the attempt may have to wait for a slot.
         claimed_at: When the worker received the job, on the monotonic clock.
         has_concurrency_limit: Whether the job's code declares one. See ``is_exclusive``.
+        has_hook: Whether it declares ``on_failure``.
         lock: Guards the phase, the outcome and the unsent signals.
     """
 
@@ -100,6 +101,7 @@ class Attempt:
     start_by: float | None = None
     claimed_at: float = 0.0
     has_concurrency_limit: bool = False
+    has_hook: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def advance(self, phase: Phase) -> bool:
@@ -179,14 +181,15 @@ class Attempt:
 
     @property
     def is_exclusive(self) -> bool:
-        """Whether the job is in a group or declares a concurrency limit.
+        """Whether the job's code may rely on not running beside certain other jobs.
 
-        Its code may then rely on not running beside certain other jobs. Tenant caps, and limits
-        that only an operator has set, merely divide capacity and don't count.
+        Those are the jobs of its group or its declared concurrency limit and, if it runs once, its
+        failure hook, which a lost lease starts. Tenant caps, and limits that only an operator has
+        set, merely divide capacity and don't count.
         """
-        return self.has_concurrency_limit or any(
-            member.job.group_key is not None for member in self.chunk_members
-        )
+        if self.has_concurrency_limit or (self.has_hook and self.runs_once):
+            return True
+        return any(member.job.group_key is not None for member in self.chunk_members)
 
     @property
     def runs_once(self) -> bool:
@@ -317,7 +320,7 @@ def build_context(
         _breaker=job.breaker,
         _meta=job.meta,
         _has_steps=job.has_steps,
-        _has_encrypted=has_encrypted(job.payload),
+        _encrypted_payload=job.payload if has_encrypted(job.payload) else None,
         _stopping=stopping,
         _sink=sink,
     )

@@ -22,7 +22,7 @@ from ..shards import on_shard
 from ..store.celery_tasks import is_task_next, list_unserved_queues
 from ..store.execute import WorkerId
 from ..store.monitoring.workers import read_vitals, record_unsynced_schedules
-from .outages import describe
+from ..store.outage_log import describe
 
 logger = logging.getLogger("django_pgjobs.worker")
 

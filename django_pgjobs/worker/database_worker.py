@@ -324,6 +324,7 @@ class DatabaseWorker:
         }
         chunked = {name for name, _ in kinds if self._chunks.size_of(name) is not None}
         limited = {name for name, _ in kinds if self._declares_concurrency(name)}
+        hooked = {name for name, _ in kinds if self._declares_hook(name)}
         now = monotonic()
         return [
             Attempt(
@@ -339,9 +340,15 @@ class DatabaseWorker:
                 record,
                 claimed_at=now,
                 has_concurrency_limit=job.job_name in limited,
+                has_hook=job.job_name in hooked,
             )
             for job in jobs
         ]
+
+    def _declares_hook(self, job_name: str) -> bool:
+        # A Celery task's hook only reports its end.
+        definition = self._registry.peek(job_name)
+        return bool(definition and definition.on_failure and not definition.is_foreign)
 
     def _declares_concurrency(self, job_name: str) -> bool:
         definition = self._registry.peek(job_name)

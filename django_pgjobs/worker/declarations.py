@@ -15,10 +15,12 @@ from psycopg import errors
 
 from ..definitions.declarations import list_declarations
 from ..definitions.registry import Registry
+from ..producer.keys.former_names import job_aliases_json
 from ..store.enqueue import store_declarations
 from ..store.execute import Executor
 from ..store.gates.admission import declare_limits
 from ..store.gates.hooks import DeclaredHook, declare_hooks
+from ..store.pauses import extend_job_pauses
 
 #: Seconds between tries, while a row is locked.
 _RETRY_EVERY: Final = 5.0
@@ -95,5 +97,6 @@ class Declarations:
             with suppress(errors.LockNotAvailable):
                 # Without REQUIRE_GRANTS, the role may lack this grant. Then migrate stores them.
                 with suppress(errors.InsufficientPrivilege):
+                    extend_job_pauses(connection, job_aliases_json())
                     store_declarations(connection, self._unstored_options)
                 self._unstored_options = []

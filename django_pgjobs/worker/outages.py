@@ -1,13 +1,11 @@
-"""Database outages: how long to back off, what to log, and how to tell one from a bad row."""
+"""Database outages: how long to back off, and how to tell one from a bad row."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
-from time import monotonic
 from typing import Final
 
 import psycopg
@@ -15,11 +13,7 @@ import psycopg
 from ..adapters.psycopg import has_ended_connection
 from ..store.connections.sessions import Session
 from ..store.execute import Executor
-
-logger = logging.getLogger("django_pgjobs.worker")
-
-#: Seconds between log lines about the same outage.
-LOG_EVERY: Final = 10.0
+from ..store.outage_log import describe
 
 #: Longest pause after a database error, in seconds.
 LONGEST_PAUSE: Final = 5.0
@@ -29,35 +23,6 @@ LONGEST_RESTART_PAUSE: Final = 30.0
 
 #: How often in a row a write may end a working connection before its rows are blamed.
 _MAX_STRIKES: Final = 8
-
-
-@dataclass(slots=True)
-class Outage:
-    """Counts a thread's consecutive failures, and logs at most once in ``LOG_EVERY`` seconds."""
-
-    failure_message: str
-    failures: int = 0
-    _log_at: float = field(default=0.0, init=False)
-    _is_logged: bool = field(default=False, init=False)
-
-    def note(self, error: psycopg.Error) -> int:
-        """Count a failure, and return the number of consecutive failures."""
-        self.failures += 1
-        if monotonic() >= self._log_at:
-            logger.warning(
-                "%s: %s failures=%s", self.failure_message, describe(error), self.failures
-            )
-            self._log_at = monotonic() + LOG_EVERY
-            self._is_logged = True
-        return self.failures
-
-    def end(self) -> None:
-        """Reset the count after a success. Log the recovery if the outage was logged."""
-        if self._is_logged:
-            failure = self.failure_message.replace(", will retry", "")
-            logger.info("%s, but it works again: failures=%s", failure, self.failures)
-        self.failures = 0
-        self._is_logged = False
 
 
 @dataclass(slots=True)
@@ -119,11 +84,3 @@ def pause_before_restart(failures: int, random: Random) -> float:
     if failures == 0:
         return 0.0
     return choose_backoff_seconds(failures, random, first=0.5, longest=LONGEST_RESTART_PAUSE)
-
-
-def describe(error: Exception) -> str:
-    """Return an error's message without the row details, which may contain a payload."""
-    if not isinstance(error, psycopg.Error):
-        return str(error).partition("\n")[0]
-    message = error.diag.message_primary or str(error).partition("\n")[0]
-    return f"{message} ({error.sqlstate or type(error).__name__})"

@@ -15,8 +15,8 @@ from ..operations.access.grants import (
     list_missing_worker_grants,
 )
 from ..store.connections.sessions import SessionOptions, connect
+from ..store.outage_log import describe
 from ..store.roles import may_maintain
-from .outages import describe
 
 logger = logging.getLogger("django_pgjobs")
 

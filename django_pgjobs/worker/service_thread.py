@@ -16,7 +16,8 @@ import psycopg
 
 from ..conf import get_settings
 from ..store.connections.sessions import Session
-from .outages import LONGEST_PAUSE, Outage, choose_backoff_seconds, describe
+from ..store.outage_log import Outage, describe
+from .outages import LONGEST_PAUSE, choose_backoff_seconds
 from .watchdog import StallDetector, VitalThread
 
 logger = logging.getLogger("django_pgjobs.worker")

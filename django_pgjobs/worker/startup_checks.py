@@ -32,10 +32,10 @@ from ..store.connections.stateless import is_stateless
 from ..store.execute import WorkerId
 from ..store.monitoring.server import ConnectionLimit, read_connection_limits
 from ..store.monitoring.workers import read_vitals
+from ..store.outage_log import describe
 from .checkups import Checkup, find_unserved_tasks, warn_of_unserved_tasks
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed
-from .outages import describe
 from .pools.pool import list_needed_pools
 from .role_checks import check_roles
 from .watchdog import empty_context_arguments, run_in_thread

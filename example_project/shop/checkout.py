@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from uuid import UUID
 
 from django.conf import settings
 from django.db import transaction
@@ -12,7 +13,7 @@ from .models import Customer, Merchant, Order, OrderLine, Product
 
 
 def check_out(
-    merchant: Merchant, address: Mapping[str, str], basket: Mapping[Product, int]
+    merchant: Merchant, address: Mapping[str, str], basket: Mapping[Product, int], *, key: UUID
 ) -> Order:
     """Place an order. The order and its jobs are committed together or not at all.
 
@@ -20,14 +21,16 @@ def check_out(
         merchant: the merchant that sells all products in the basket.
         address: the customer's name, email, city and country.
         basket: the quantity of each product. Must not be empty.
+        key: if an order has it already, that order is returned.
     """
     with transaction.atomic():
         customer, _ = Customer.objects.get_or_create(
             email=address["email"], defaults={"name": address["name"]}
         )
-        order = Order.objects.create(
-            merchant=merchant, customer=customer, city=address["city"], country=address["country"]
-        )
+        fields = {"customer": customer, "city": address["city"], "country": address["country"]}
+        order, is_new = merchant.orders.get_or_create(key=key, defaults=fields)
+        if not is_new:
+            return order
         OrderLine.objects.bulk_create(
             OrderLine(order=order, product=product, quantity=quantity, unit_price=product.price)
             for product, quantity in basket.items()
@@ -45,7 +48,7 @@ def _enqueue_jobs(order: Order, basket: Mapping[Product, int]) -> None:
     ask_for_review.using(
         tenant=tenant,
         delay=settings.SHOP_REVIEW_DELAY,
-        idempotency_key=f"customer-{order.customer_id}",
+        unique_key=f"customer-{order.customer_id}",
     ).enqueue(order_id=order.pk)
     order.receipt_job = receipt.id
     order.shipment_job = shipment.id

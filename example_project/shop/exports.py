@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from secrets import token_hex
+
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.http import require_GET, require_POST
@@ -10,6 +12,11 @@ from django_pgjobs import EnqueuedJob, get_jobs
 
 from .jobs import export_orders
 from .models import Export, Merchant
+
+
+def _identify(request: HttpRequest) -> str:
+    """Return what stands for the visitor. With accounts, use ``request.user.pk``."""
+    return str(request.session.setdefault("visitor", token_hex()))
 
 
 def _find_export(request: HttpRequest, slug: str) -> EnqueuedJob | None:
@@ -22,25 +29,27 @@ def _find_export(request: HttpRequest, slug: str) -> EnqueuedJob | None:
 def show_export(request: HttpRequest, slug: str) -> HttpResponse:
     """Show the progress of the visitor's export, or a link to its file."""
     merchant = get_object_or_404(Merchant, slug=slug)
+    # Start the session here, so that both posts of a double click have it.
+    _identify(request)
     context = {"merchant": merchant, "job": _find_export(request, slug)}
     return render(request, "shop/export.html", context)
 
 
 @require_POST
 def start_export(request: HttpRequest, slug: str) -> HttpResponse:
-    """Start an export. A second click finds the same job, because the job is unique."""
+    """Start an export. A second click finds the same job, and other visitors get their own."""
     merchant = get_object_or_404(Merchant, slug=slug)
-    job = export_orders.using(tenant=merchant.pk).enqueue(merchant_id=merchant.pk)
+    export = export_orders.using(tenant=merchant.pk, unique_key=_identify(request))
+    job = export.enqueue(merchant_id=merchant.pk)
     request.session[f"export-{slug}"] = job.id
     return redirect("export", slug)
 
 
 @require_POST
 def cancel_export(request: HttpRequest, slug: str) -> HttpResponse:
-    """Cancel the visitor's export."""
+    """Cancel the visitor's export, unless it has finished since the page was shown."""
     if job := _find_export(request, slug):
         job.cancel()
-        del request.session[f"export-{slug}"]
     return redirect("export", slug)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Any
+from uuid import UUID, uuid4, uuid5
 
 from django import forms
 
@@ -14,7 +15,7 @@ from .uploads import COLUMNS, Row, read_products
 class ImportForm(forms.Form):
     """A CSV of products."""
 
-    file = forms.FileField(help_text=f"A CSV with the columns {', '.join(COLUMNS)}.")
+    file = forms.FileField(help_text=f"A UTF-8 CSV with the columns {', '.join(COLUMNS)}.")
 
     def clean_file(self) -> list[Row]:
         """Return the products in the file."""
@@ -28,6 +29,7 @@ class OrderForm(forms.Form):
     email = forms.EmailField()
     city = forms.CharField(max_length=100)
     country = forms.RegexField("^[A-Z]{2}$", help_text="Two letters, such as DE.")
+    token = forms.UUIDField(initial=uuid4, widget=forms.HiddenInput)
 
     def __init__(self, *args: Any, merchant: Merchant, page: Iterable[Product]) -> None:
         super().__init__(*args)
@@ -49,7 +51,17 @@ class OrderForm(forms.Form):
         cleaned = super().clean() or {}
         if not any(cleaned.get(name) for name in self.products):
             raise forms.ValidationError("Choose at least one product.")
+        for name, product in self.products.items():
+            if cleaned.get(name) and self.data.get(f"price-{product.sku}") != str(product.price):
+                self.add_error(
+                    name, f"The price is now {product.price} €. Order again to accept it."
+                )
         return cleaned
+
+    @property
+    def key(self) -> UUID:
+        """The same for a second click, but not if the visitor goes back and changes the order."""
+        return uuid5(self.cleaned_data["token"], str(self.cleaned_data))
 
     @property
     def basket(self) -> dict[Product, int]:

@@ -22,7 +22,9 @@ def start_import(merchant: Merchant, rows: list[Row]) -> Import:
     started = Import.objects.create(merchant=merchant, row_count=len(rows))
     slices = [rows[start : start + PART] for start in range(0, len(rows), PART)]
     parts = ImportPart.objects.bulk_create(
-        ImportPart(source=started, rows=own, first_line=own[0]["line"], last_line=own[-1]["line"])
+        ImportPart(
+            source=started, rows=own, first_row=own[0]["number"], last_row=own[-1]["number"]
+        )
         for own in slices
     )
     batch = enqueue_batch(

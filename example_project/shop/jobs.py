@@ -196,17 +196,28 @@ def import_products(*, part_id: int) -> None:
     )
     part.imported = len(products)
     part.save(update_fields=["imported", "errors"])
+    # The lock orders this against mail_summary: either that sees this part, or it runs again.
+    source = Import.objects.select_for_update(no_key=True).get(pk=part.source_id)
+    if source.is_reported:
+        # An operator has retried this job. The delay lets one email cover the other retries too.
+        source.is_reported = False
+        source.save(update_fields=["is_reported"])
+        correction = mail_summary.using(tenant=source.merchant_id, delay=timedelta(minutes=1))
+        correction.enqueue(import_id=source.pk)
 
 
 @job(queue="email")
 def mail_summary(*, import_id: int) -> None:
     """Email a summary of an import after all of its jobs have finished or been cancelled."""
+    Import.objects.filter(pk=import_id).update(is_reported=True)
     done = Import.objects.select_related("merchant").get(pk=import_id)
+    # A correction needs another Message-ID, or a mail client would drop it as a duplicate.
+    version = done.parts.exclude(imported=None).count()
     EmailMessage(
         subject=f"{done}: {done.summary()}",
         body="\n".join(done.problems()),
         to=[done.merchant.email],
-        headers={"Message-ID": f"<import-{done.pk}@shop.example>"},
+        headers={"Message-ID": f"<import-{done.pk}-{version}@shop.example>"},
     ).send()
 
 
@@ -225,7 +236,7 @@ def write_newsletter(context: JobContext, *, prompt: str, tokens: int) -> None:
         raise
 
 
-@job(queue="exports", unique_by="merchant_id")
+@job(queue="exports")
 def export_orders(context: JobContext, *, merchant_id: int) -> int:
     """Export a merchant's orders as CSV, and return the ID of the ``Export``."""
     _simulate_slow_query(context)

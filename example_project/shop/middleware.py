@@ -26,9 +26,12 @@ def remember_request(get_response: View) -> View:
 
 
 def request_meta() -> dict[str, object]:
-    """Return the user ID and the proxy's request ID, omitting either if it is missing."""
+    """Return the username and the proxy's request ID, omitting either if it is missing."""
     request = _request.get()
     if request is None:
         return {}
-    known = {"user": request.user.pk, "request_id": request.headers.get("X-Request-ID")}
-    return {name: value for name, value in known.items() if value is not None}
+    known = {
+        "user": request.user.get_username(),
+        "request_id": request.headers.get("X-Request-ID"),
+    }
+    return {name: value for name, value in known.items() if value}

@@ -68,6 +68,8 @@ class Order(models.Model):
     customer = models.ForeignKey(Customer, models.PROTECT, related_name="orders")
     city = models.CharField(max_length=100)
     country = models.CharField(max_length=2)
+    # The same for each click on one form, so that only the first places an order.
+    key = models.UUIDField(null=True, unique=True, editable=False)
     placed_at = models.DateTimeField(auto_now_add=True)
     shipment = models.CharField(max_length=40, blank=True)
     # These are not foreign keys, because a job moves to another table when it finishes.
@@ -133,11 +135,13 @@ class Refund(models.Model):
 
     @cached_property
     def state(self) -> str:
-        """The status, or "stopped" while no job will settle it. A retry of the job undoes that."""
+        """The status, "decided" until its job has settled it, or "stopped" while none will."""
         if self.status != self.Status.REQUESTED:
             return self.status
         job = get_jobs([self.job_id]).get(self.job_id)
-        return "stopped" if job is None or job.status in {"dead", "cancelled"} else self.status
+        if job is None or job.status in {"dead", "cancelled"}:
+            return "stopped"
+        return "decided" if self.decision else self.status
 
 
 class Import(models.Model):
@@ -146,6 +150,7 @@ class Import(models.Model):
     merchant = models.ForeignKey(Merchant, models.CASCADE, related_name="imports")
     row_count = models.PositiveIntegerField(default=0, editable=False)
     batch_id = models.BigIntegerField(default=0, editable=False)
+    is_reported = models.BooleanField(default=False, editable=False)
 
     def __str__(self) -> str:
         return f"Import {self.pk} for {self.merchant}"
@@ -159,16 +164,16 @@ class Import(models.Model):
         return f"{imported:,} of {self.row_count:,} rows imported"
 
     def problems(self) -> list[str]:
-        """Name every line that a finished import has left out."""
+        """Name every row that a finished import has left out."""
         problems: list[str] = []
-        parts = self.parts.defer("rows").order_by("first_line")
+        parts = self.parts.defer("rows").order_by("first_row")
         for has_run, group in groupby(parts, key=lambda part: part.imported is not None):
             adjacent = list(group)
             if has_run:
                 problems += [error for part in adjacent for error in part.errors]
             else:
-                lines = f"Lines {adjacent[0].first_line} to {adjacent[-1].last_line}"
-                problems.append(f"{lines}: Not imported, because the import was stopped.")
+                rows = f"Rows {adjacent[0].first_row} to {adjacent[-1].last_row}"
+                problems.append(f"{rows}: Not imported, because the import was stopped.")
         return problems
 
 
@@ -177,14 +182,14 @@ class ImportPart(models.Model):
 
     source = models.ForeignKey(Import, models.CASCADE, related_name="parts")
     rows = models.JSONField()
-    first_line = models.PositiveIntegerField()
-    last_line = models.PositiveIntegerField()
+    first_row = models.PositiveIntegerField()
+    last_row = models.PositiveIntegerField()
     # None unless the job has completed.
     imported = models.PositiveIntegerField(null=True)
     errors = models.JSONField(default=list)
 
     def __str__(self) -> str:
-        return f"Lines {self.first_line} to {self.last_line}"
+        return f"Rows {self.first_row} to {self.last_row}"
 
 
 class Export(models.Model):

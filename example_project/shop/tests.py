@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from smtplib import SMTPRecipientsRefused
 from unittest.mock import patch
+from uuid import uuid4
 
 from django.conf import settings
 from django.contrib.auth.models import User
@@ -50,9 +51,13 @@ class ShopTestCase(TestCase):
         cls.merchant = Merchant.objects.create(slug="inks", name="Inks", email="inks@shop.example")
         cls.ink = Product.objects.create(merchant=cls.merchant, sku="INK", name="Ink", price=5)
 
-    def order(self, **answers: str) -> Order:
+    def fill_in(self) -> dict[str, str]:
         form = {"name": "Ann", "email": "ann@post.example", "city": "Graz", "country": "AT"}
-        self.client.post(self.merchant.get_absolute_url(), {**form, "sku-INK": "2", **answers})
+        prices = {f"price-{one.sku}": str(one.price) for one in self.merchant.products.all()[:99]}
+        return {**form, **prices, "token": str(uuid4()), "sku-INK": "2"}
+
+    def order(self, **answers: str) -> Order:
+        self.client.post(self.merchant.get_absolute_url(), self.fill_in() | answers)
         return Order.objects.latest("pk")
 
     def subjects(self) -> list[str]:
@@ -70,6 +75,26 @@ class OrderTests(ShopTestCase):
         assert_enqueued(book_shipment.using(tenant=self.merchant.pk), order_id=order.pk)
         assert_enqueued(ask_for_review.using(delay=settings.SHOP_REVIEW_DELAY))
 
+    def test_a_double_click_places_one_order_but_a_changed_form_another(self):
+        form = self.fill_in()
+
+        first, second = self.order(**form), self.order(**form)
+
+        self.assertEqual((first, first.total, len(enqueued(send_receipt))), (second, 10, 1))
+        self.assertEqual(self.order(**form | {"sku-INK": "3"}).total, 15)
+        self.assertNotEqual(self.order(), first)
+
+    def test_a_price_that_has_changed_must_be_accepted(self):
+        form = self.fill_in()
+        Product.objects.update(price=7)
+
+        page = self.client.post(self.merchant.get_absolute_url(), form)
+
+        self.assertContains(page, "The price is now 7.00 €", status_code=400)
+        self.assertContains(page, 'name="price-INK" value="7.00"', status_code=400)
+        self.assertFalse(Order.objects.exists())
+        self.assertEqual(self.order(**form | {"price-INK": "7.00"}).total, 14)
+
     def test_an_order_without_a_product_enqueues_nothing(self):
         self.client.post(self.merchant.get_absolute_url(), {"name": "Ann", "sku-INK": "0"})
 
@@ -81,8 +106,9 @@ class OrderTests(ShopTestCase):
             for n in range(1_200)
         )
         form = self.client.get(self.merchant.get_absolute_url(), {"page": 12}).context["form"]
+        prices = {"price-A1199": "1.00", "price-INK": "5.00"}
 
-        order = self.order(**dict.fromkeys(form.products, "0") | {"sku-A1199": "3"})
+        order = self.order(**dict.fromkeys(form.products, "0") | {"sku-A1199": "3"} | prices)
 
         self.assertEqual(order.total, 13)
 
@@ -207,17 +233,17 @@ class ImportTests(ShopTestCase):
         run_jobs()
 
         self.assertEqual(self.subjects(), [f"{started}: 2 of 3 rows imported"])
-        self.assertEqual(mail.outbox[0].body, "Line 3, price: Enter a number.")
+        self.assertEqual(mail.outbox[0].body, "Row 3, price: Enter a number.")
         self.assertEqual(dict(Product.objects.values_list("sku", "price")), {"INK": 6, "NIB": 0})
 
-    def test_each_error_names_its_line_and_column(self):
+    def test_each_error_names_its_row_and_column(self):
         lines = [",A,1", ",B,1", "", "C,,", "D,D,-5.00", "E,E,1", "E,F,2", f"G,{'g' * 70_000},1"]
         started = self.upload(*lines)
 
         run_jobs()
 
         self.assertEqual(
-            [problem.partition(":")[0].removeprefix("Line ") for problem in started.problems()],
+            [problem.partition(":")[0].removeprefix("Row ") for problem in started.problems()],
             ["2, sku", "3, sku", "5, name", "5, price", "6, price", "8, sku", "9, name"],
         )
         self.assertEqual(Product.objects.get(sku="E").price, 1)
@@ -231,7 +257,7 @@ class ImportTests(ShopTestCase):
         self.assertEqual(self.order().total, 10)
         self.assertEqual(other.products.get().price, 9)
 
-    def test_a_cancelled_import_names_the_lines_that_it_left_out(self):
+    def test_a_cancelled_import_names_the_rows_that_it_left_out(self):
         started = self.upload(*(f"P{n},Pen,1" for n in range(250)))
         first = ActiveJob.objects.of_job(import_products).earliest("id")
         import_products(**first.payload)
@@ -242,8 +268,22 @@ class ImportTests(ShopTestCase):
         page = self.client.get(started.get_absolute_url()).text
         for shown in (page, mail.outbox[0].subject + mail.outbox[0].body):
             self.assertIn("100 of 250 rows imported", shown)
-            self.assertIn("Lines 102 to 251: Not imported", shown)
+            self.assertIn("Rows 102 to 251: Not imported", shown)
             self.assertNotIn("fraud", shown)
+
+    def test_a_retried_import_sends_one_correction(self):
+        started = self.upload(*(f"P{n},Pen,1" for n in range(250)))
+        Batch(started.batch_id).cancel()
+        run_jobs()
+
+        redrive(CompletedJob.objects.of_job(import_products))
+        run_jobs()
+        advance("1 minute")
+        run_jobs()
+
+        self.assertEqual(
+            self.subjects(), [f"{started}: {count} of 250 rows imported" for count in (0, 250)]
+        )
 
     def test_the_outcome_outlasts_the_job_history(self):
         started = self.upload("INK,Ink,6", "PEN,Pen,")
@@ -253,14 +293,14 @@ class ImportTests(ShopTestCase):
 
         page = self.client.get(started.get_absolute_url())
         self.assertContains(page, "1 of 2 rows imported")
-        self.assertContains(page, "Line 3, price")
+        self.assertContains(page, "Row 3, price")
 
     def test_the_form_rejects_a_file_with_shifted_cells(self):
         file = SimpleUploadedFile("pots.csv", b"sku,name,price\nPOT,Pot,1,249.90")
 
         response = self.client.post("/merchants/inks/import/", {"file": file})
 
-        self.assertContains(response, "Line 2", status_code=400)
+        self.assertContains(response, "Row 2", status_code=400)
         assert_not_enqueued(import_products)
 
 
@@ -300,12 +340,27 @@ class ExportTests(ShopTestCase):
 
         self.assertEqual(CompletedJob.objects.of_job(export_orders).get().status, "cancelled")
 
+    def test_a_visitor_cancels_only_their_own_export(self):
+        other = self.client_class()
+        for visitor in (self.client, other):
+            visitor.post(f"{self.url}start/")
+
+        other.post(f"{self.url}cancel/")
+        run_jobs()
+
+        self.assertContains(self.client.get(self.url), "Download")
+        self.assertContains(other.get(self.url), "Cancelled")
+
+    def test_a_late_click_on_cancel_keeps_the_file(self):
+        self.client.post(f"{self.url}start/")
+        run_jobs()
+
+        self.assertContains(self.client.post(f"{self.url}cancel/", follow=True), "Download")
+
     def test_a_merchant_does_not_read_why_an_operator_cancelled(self):
         self.client.post(f"{self.url}start/")
 
-        export_orders.using(tenant=self.merchant.pk).find(merchant_id=self.merchant.pk).cancel(
-            reason="Suspected of fraud."
-        )
+        get_job(self.client.session["export-inks"]).cancel(reason="Suspected of fraud.")
 
         self.assertContains(self.client.get(self.url), "Cancelled")
         self.assertNotContains(self.client.get(self.url), "fraud")
@@ -346,7 +401,7 @@ class PageTests(ShopTestCase):
         headers = {"X-Request-ID": "r1", "Accept-Language": "de"}
         self.client.post("/merchants/inks/export/start/", headers=headers)
 
-        assert_enqueued(export_orders.using(meta={"user": user.pk, "request_id": "r1"}))
+        assert_enqueued(export_orders.using(meta={"user": "ann", "request_id": "r1"}))
         (run,) = run_jobs()
         self.assertEqual(run.job.meta["language"], "de")
 
@@ -376,9 +431,12 @@ class RefundTests(ShopTestCase):
         self.assertIn(f"http://testserver/refunds/{self.refund.pk}/", mail.outbox[0].body)
 
         self.decide("yes")
-        self.assertContains(self.client.get(self.refund.get_absolute_url()), "Approved by bea")
+        page = self.client.get(self.refund.get_absolute_url())
+        for shown in ("Approved by bea", ">decided<", "<progress"):
+            self.assertContains(page, shown)
         run_jobs(replay_steps=True)
 
+        self.assertContains(self.client.get(self.refund.get_absolute_url()), "now 10.00 €")
         self.assertEqual(self.outcome(), ("paid", 10))
         self.assertEqual(
             self.subjects(), [f"{self.refund} needs a decision", f"{self.refund}: paid"]

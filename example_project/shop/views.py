@@ -49,7 +49,7 @@ def place_order(request: HttpRequest, slug: str) -> HttpResponse:
     page = Paginator(merchant.products.all(), PAGE_SIZE).get_page(request.GET.get("page"))
     form = OrderForm(request.POST or None, merchant=merchant, page=page)
     if request.method == "POST" and form.is_valid():
-        return redirect(check_out(merchant, form.cleaned_data, form.basket))
+        return redirect(check_out(merchant, form.cleaned_data, form.basket, key=form.key))
     status = 400 if form.errors else 200
     context = {"form": form, "merchant": merchant, "page": page}
     return render(request, "shop/place_order.html", context, status=status)

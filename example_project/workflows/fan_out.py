@@ -22,5 +22,5 @@ def run_payroll(context: JobContext, *, employee_ids: list[int]) -> None:
 
     batch_id = context.step("start", start, atomic=True)
     children = context.wait_for_batch("paid", batch_id)
-    total = sum(child.result for child in children if child.status == "completed")
+    total = sum(child.result for child in children if child.has_result)
     context.step("report", lambda: call_api("report total", total))

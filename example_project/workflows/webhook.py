@@ -22,5 +22,5 @@ def fulfill_order(context: JobContext, *, order_id: int) -> None:
 
 def handle_payment(order_id: int, payment_id: str) -> bool:
     """Pass on a verified webhook. Return False for a duplicate, late or unknown payment."""
-    workflow = fulfill_order.find(order_id=order_id)
-    return workflow is not None and workflow.send("paid", payment_id)
+    workflow = fulfill_order.find_including_dead(order_id=order_id)
+    return workflow is not None and workflow.send("paid", payment_id, even_if_dead=True)

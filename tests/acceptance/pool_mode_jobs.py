@@ -1,8 +1,8 @@
-"""A job that queries a database outside a transaction."""
+"""Jobs that need no transaction."""
 
 from __future__ import annotations
 
-from django.contrib.auth.models import User
+from django.contrib.auth.models import Group, User
 
 from django_pgjobs import job
 
@@ -10,3 +10,12 @@ from django_pgjobs import job
 @job(max_attempts=1)
 def count_users(alias: str = "default") -> int:
     return User.objects.using(alias).count()
+
+
+@job(max_attempts=2, backoff=0)
+def add_group() -> None:
+    Group.objects.get_or_create(name="needs a transaction")
+
+
+@job(tenant_by="company")
+def bill(company: int) -> None: ...

@@ -36,6 +36,7 @@ def was_cancelled(gate, job_id):
     return gate.with_name(f"{gate.name}.cancelled.{job_id}").exists()
 
 
+@pytest.mark.slow
 def test_hundreds_of_handlers_run_at_the_same_time(processes, tmp_path):
     gate = tmp_path / "gate"
     jobs = enqueue_many(gated_async.prepare(gate=str(gate)) for _ in range(400))

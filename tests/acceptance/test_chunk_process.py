@@ -19,6 +19,7 @@ from tests.acceptance.jobs import (
 pytestmark = pytest.mark.exhaustive
 
 
+@pytest.mark.slow
 def test_chunks_are_full_though_other_jobs_stand_between_them(processes):
     mixed = [
         kind.prepare() for _ in range(60) for kind in (quick, in_chunks, quick, in_async_chunks)

@@ -40,8 +40,9 @@ def release_claims(connection):
 
 def test_a_job_whose_claim_response_was_lost_runs_soon(release_claims, through, proxy):
     job = quick.enqueue()
-    worker = through.worker("--queues", "default", durations=SELDOM)
-    wait_until(lambda: through.value(WAITING, "pgjobs claim %"), "the claim waits")
+    # Maintenance that is muted in a transaction would keep its locks, and could block the claim.
+    worker = through.worker("--queues", "default", "--no-maintain", durations=SELDOM)
+    wait_until(lambda: through.value(IS_CLAIM_HELD), "the claim waits")
 
     proxy.mute()
     release_claims()
@@ -129,7 +130,7 @@ TERMINATE = """
     WHERE application_name LIKE 'pgjobs %' AND datname = current_database()
 """
 
-WAITING = """
-    SELECT EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE %s
-        AND wait_event_type = 'Lock' AND datname = current_database())
+IS_CLAIM_HELD = """
+    SELECT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+        WHERE locktype = 'advisory' AND objid = 1 AND NOT granted AND datname = current_database())
 """

@@ -24,6 +24,7 @@ OPEN = (
 )
 
 
+@pytest.mark.slow
 def test_each_pool_reuses_sessions_and_closes_them_when_idle(processes):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(
         {"ASYNC_CONCURRENCY": 1, "ASYNC_THREADS": 1}

@@ -97,7 +97,8 @@ def test_a_leader_that_cannot_connect_lets_its_lease_expire(standby, allow_leade
     limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 3")
     allow_leader()
 
-    wait_until(lambda: standby.output().count("Maintenance failed") >= 2, "it has tried again")
+    failure = "Maintenance of 'default' failed, will retry"
+    wait_until(lambda: standby.output().count(failure) >= 2, "it has tried again")
 
     assert standby.output().count("became leader") <= 1
 

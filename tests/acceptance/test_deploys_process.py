@@ -27,7 +27,6 @@ def enqueue(name, **arguments):
     return factories.pending_job(job_name=name, payload=arguments, max_attempts=2)
 
 
-@pytest.mark.exhaustive
 def test_a_checkpointing_job_survives_five_deploys_with_an_early_sigkill(processes):
     job = enqueue(f"{JOBS}.export", pages=6)
     for deploy in range(1, 6):

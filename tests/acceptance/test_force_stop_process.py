@@ -43,6 +43,7 @@ def sessions_with_locks(processes):
     )
 
 
+@pytest.mark.slow
 def test_a_hung_job_shows_its_stack_and_is_stopped_in_every_pool(processes, start_worker):
     hung = {one.enqueue(secret=SECRET).id: one.definition for one in jobs.WAITING}
     worker = start_worker()

@@ -76,7 +76,7 @@ def test_a_poll_is_one_statement_even_beside_an_unserved_backlog(server, tmp_pat
         running_processes(tmp_path, url, connection) as processes,
     ):
         insert_job(connection, quick)
-        processes.worker("--queues=a,b,c")
+        processes.worker("--queues=a,b,c", "--no-maintain")
         wait_until(lambda: sent()["poll_queues"] >= 3, "the worker is idle")
         before = sent()
         connection.execute("SELECT pg_notify(channel, 'default') FROM job_workers")

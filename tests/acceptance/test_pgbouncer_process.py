@@ -36,6 +36,7 @@ def serializable(connection):
     connection.execute(f"{alter} RESET ALL")
 
 
+@pytest.mark.slow
 def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_path):
     """Claims of all kinds, gates of all kinds, maintenance, a cancellation."""
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=2)

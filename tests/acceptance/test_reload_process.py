@@ -121,6 +121,7 @@ def drain_for_version_2(processes, project, worker, gate):
     return job
 
 
+@pytest.mark.slow
 def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_new(
     processes, project, reloading, tmp_path
 ):

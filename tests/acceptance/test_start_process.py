@@ -63,6 +63,7 @@ def worker(server, tmp_path):
         process.wait(PATIENCE)
 
 
+@pytest.mark.slow
 def test_it_starts_when_the_server_comes_up(server, worker):
     process, log = worker
 
@@ -98,7 +99,7 @@ def test_an_outage_costs_little_and_ends_without_a_restart(server, worker):
 
     wait_until(lambda: log.read_text().count("it works again") >= 2, "the loops work again")
     # The claimer and the heartbeat, once and again every ten seconds.
-    assert lines <= 6
+    assert lines <= 6, log.read_text()
     assert used < 0.1 * OUTAGE
     process.send_signal(signal.SIGTERM)
     assert process.wait(PATIENCE) == 0

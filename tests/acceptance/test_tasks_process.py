@@ -14,7 +14,7 @@ from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 
-LINE = re.compile(r"Task id=(\d+) path=(\S+) state=(\w+)")
+LINE = re.compile(r"Task id=(\S+) path=(\S+) state=(\w+)")
 
 
 def finished(result):
@@ -89,6 +89,7 @@ def test_a_worker_that_reports_a_crash_keeps_no_connection(processes):
     wait_until(lambda: processes.value(left, others) == 0, "no connection of Django's is left")
 
 
+@pytest.mark.slow
 def test_maintenance_reports_a_task_whose_worker_has_died(processes):
     result = tasks.hang.using(backend="reports").enqueue()
     maintenance, worker = processes.maintenance(), processes.worker()

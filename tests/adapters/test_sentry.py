@@ -87,6 +87,10 @@ def test_without_keys_a_missing_function_only_ends_reporting(sent, settings, mon
     with pytest.raises(ImproperlyConfigured, match="use_scope"):
         new_worker()
     settings.PGJOBS = {}
+    # The tests' own app has jobs that declare encrypt.
+    with pytest.raises(ImproperlyConfigured, match="use_scope"):
+        new_worker()
+    monkeypatch.setattr(sentry, "registry", [])
 
     new_worker()
 

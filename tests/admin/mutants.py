@@ -91,8 +91,8 @@ MUTANTS = {
     ),
     "a replay of another tenant's workflow": Mutant(
         "operations/actions/rescheduling.py",
-        "ids_in_tenant_scope(actor, [wanted])",
-        "[wanted]",
+        "ids_in_tenant_scope(actor, job_ids),\n        lambda missing: _replay(",
+        "job_ids,\n        lambda missing: _replay(",
         REPAIRS + "a_replay_needs_the_permission_and_the_tenant",
     ),
     "values of steps without the permission to view payloads": Mutant(
@@ -235,7 +235,7 @@ MUTANTS = {
     ),
     "a row's retry button without the permission to redrive": Mutant(
         "admin/jobs/list_page.py",
-        " or not REDRIVE.is_allowed(request):",
+        " or not bulk.REDRIVE.is_allowed(request):",
         ":",
         "admin/jobs/test_rows.py::test_the_retry_button_needs_the_permission_to_redrive",
     ),
@@ -373,14 +373,14 @@ MUTANTS = {
     ),
     "a tenant's page without the permission": Mutant(
         "admin/tenant_detail.py",
-        "not page.has_view_permission(request)",
-        "False",
+        "page.require_view(request)",
+        "pass",
         TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
     ),
     "a tenant search without the permission": Mutant(
         "admin/tenant_pages.py",
-        "not page.has_view_permission(request)",
-        "False",
+        "page.require_view(request)",
+        "pass",
         TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
     ),
     "the page of another tenant": Mutant(
@@ -620,7 +620,7 @@ MUTANTS = {
     ),
     "an action on all jobs that reaches another tab": Mutant(
         "admin/jobs/list_page.py",
-        " and _is_alone_in_status(state, counts)",
+        ' and ("wait" in by_status or _is_alone_in_status(state, counts))',
         "",
         "admin/steps/test_waiting.py::test_an_action_on_all_jobs_never_reaches_the_other_list",
     ),

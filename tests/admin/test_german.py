@@ -114,7 +114,7 @@ def test_actions_are_recorded_in_one_language(operator, german):
     ("stopped", "sentence"),
     [
         ({"by": "the system"}, "Gestoppt von Anwendungscode."),
-        ({"dead": 1, "of": 5}, "1 der ersten 5"),
+        ({"dead": 1, "of": 5}, "ein Job des Probelaufs"),
         ({"failed": 2, "of": 20}, "2 von 20"),
     ],
 )

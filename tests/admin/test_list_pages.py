@@ -97,15 +97,6 @@ def test_the_tenant_that_waits_longest_comes_first_with_the_reason(operator):
     assert f"43 min {lines[0].reason}" in words_of(page)
 
 
-def test_a_tenant_id_leads_to_its_change_or_add_page(operator):
-    factories.TenantConfigFactory(tenant_id=7)
-
-    for number, address in ((7, "/7/change/"), (8, "/add/?tenant_id=8")):
-        response = operator.get(url("tenantconfig"), {"tenant": number})
-        assert response.url.endswith(address)
-    assert operator.get(url("tenantconfig"), {"tenant": "x"}).status_code == 200
-
-
 def test_late_schedules_come_first_then_the_next_ones_then_paused_ones(operator):
     now = factories.server_now()
     due = {"late": -5 * MINUTE, "soon": MINUTE, "later": 60 * MINUTE, "paused": MINUTE}

@@ -20,7 +20,7 @@ PROTOCOL = ("activejob", "completedjob", "jobattempt", "jobworker", "queueconfig
 ACTIONS = [
     (name, action)
     for name, page in ADMINS.items()
-    for action in [*page.actions, "delete_selected"]
+    for action in [*(page.actions or ()), "delete_selected"]
 ]
 OWN_ACTIONS = [(name, action) for name, action in ACTIONS if action != "delete_selected"]
 PERMISSIONS = {

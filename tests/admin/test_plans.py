@@ -9,6 +9,7 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.jobs import counts as job_counts
+from django_pgjobs.admin.jobs import list_page
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.monitoring.server import limit_run_time
 from tests.admin.conftest import url
@@ -98,6 +99,7 @@ def explain(conninfo_of_many):
 def _small_limits(monkeypatch):
     """Let a page examine and count fewer rows than there are."""
     monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", LIMIT)
+    monkeypatch.setattr(list_page, "COUNTED_AT_MOST", LIMIT)
     monkeypatch.setattr(job_counts, "COUNTED_AT_MOST", LIMIT)
 
 
@@ -148,7 +150,9 @@ def check(sql, plan):
     assert not [node for node in plan if node["Node Type"] == "Seq Scan" and is_big(node)], sql
     sorts = [node for node in plan if node["Node Type"] == "Sort"]
     assert sum(node["Actual Rows"] for node in sorts) <= LIMIT, sql
-    assert rows_read(plan) <= LIMIT + 300, sql
+    # The count of waits finds its jobs by their time, and then reads each by its id.
+    passes = 2 if 'COUNT(*) AS "jobs"' in sql else 1
+    assert rows_read(plan) <= passes * LIMIT + 300, sql
 
 
 @pytest.mark.django_db

@@ -139,7 +139,7 @@ def test_a_subclass_may_link_the_first_column_of_quotas(rf):
     columns = page.get_list_display(request)
 
     assert page.check() == []
-    assert page.get_list_display_links(request, columns) == [columns[0], "max_backlog"]
+    assert list(page.get_list_display_links(request, columns)) == [columns[0], "max_backlog"]
 
 
 def test_json_keeps_the_id(connection):

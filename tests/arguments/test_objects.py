@@ -385,7 +385,9 @@ def test_upcast_never_gives_state_to_the_wrong_object(annotated, seen, value):
     assert "return the object itself" in JobAttempt.objects.get().error_message
 
 
-def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, admin_client):
+def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, admin_client, settings):
+    # Otherwise the password would get the object encrypted.
+    settings.PGJOBS = {"SECRETS": "allow"}
     payment = Payment(7654321)
     payment.password = "canary"
     job = annotated(Payment).enqueue(payment)

@@ -13,6 +13,7 @@ from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.erasure import Person, preview
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.admin.conftest import url
 from tests.backend.shop_tasks import audit, export, nudge, ship
 from tests.management.calls import run
@@ -39,7 +40,7 @@ def orders():
     nudge.enqueue(42, 7)
     nudge.enqueue(order_id=7, customer_id=42)
     audit.enqueue(7, 42)
-    return {int(one.id) for one in wanted}
+    return {parse_id(one.id) for one in wanted}
 
 
 @pytest.fixture
@@ -68,7 +69,7 @@ def test_the_search_looks_into_a_positional_dict(admin_client):
     wanted = ship.enqueue({"city": "Bonn"})
     ship.enqueue({"name": "Bonn"})
 
-    assert search(admin_client, "address.city=Bonn") == {int(wanted.id)}
+    assert search(admin_client, "address.city=Bonn") == {parse_id(wanted)}
 
 
 def test_a_job_with_parameters_called_args_and_kwargs_is_not_taken_for_a_task(admin_client):
@@ -97,18 +98,18 @@ def test_an_erasure_reports_a_removed_task_only_if_it_has_the_value():
     other = nudge.enqueue(1, 7)
     ActiveJob.objects.update(job_name="tests.app.tasks.removed")
 
-    with pytest.raises(CommandError, match=f"1, such as job {doubtful.id}\\."):
+    with pytest.raises(CommandError, match=f"1, such as job {parse_id(doubtful)}\\."):
         erase("--argument", "customer_id=42")
 
-    assert ids(ActiveJob.objects) == {int(doubtful.id), int(other.id)}
-    assert ids(CompletedJob.objects) == {int(by_keyword.id)}
+    assert ids(ActiveJob.objects) == {parse_id(doubtful), parse_id(other)}
+    assert ids(CompletedJob.objects) == {parse_id(by_keyword)}
 
 
 def test_the_pages_and_the_command_show_names_and_mask_secrets(admin_client):
     result = ship.enqueue("Bonn", "hunter2", password="swordfish")
     ship.enqueue("Rome")
 
-    page = admin_client.get(url("activejob", "change", result.id))
+    page = admin_client.get(url("activejob", "change", parse_id(result)))
     listed = admin_client.get(url("activejob")).text
     shown = run("pgjobs_show", result.id)
 
@@ -128,14 +129,15 @@ def test_the_pages_and_the_command_show_names_and_mask_secrets(admin_client):
 
 def test_a_task_is_cloned_with_one_argument_changed(admin_client):
     result = audit.enqueue(7, 1)
-    form = admin_client.get(url("activejob", "change", result.id)).context["clone_form"]
+    form = admin_client.get(url("activejob", "change", parse_id(result))).context["clone_form"]
     assert {name: field.initial for name, field in form.fields.items()} == {
         "order_id": "7",
         "customer_id": "1",
     }
 
     admin_client.post(
-        url("activejob", "act-clone", result.id), {"arg-order_id": "7", "arg-customer_id": "2"}
+        url("activejob", "act-clone", parse_id(result)),
+        {"arg-order_id": "7", "arg-customer_id": "2"},
     )
     run_jobs()
 
@@ -145,7 +147,7 @@ def test_a_task_is_cloned_with_one_argument_changed(admin_client):
 def test_a_call_that_no_longer_fits_is_edited_as_it_is_stored(admin_client):
     result = audit.enqueue(7, 1, "surplus")
 
-    page = admin_client.get(url("activejob", "change", result.id))
+    page = admin_client.get(url("activejob", "change", parse_id(result)))
 
     assert ("args[2]", "surplus") in page.context["arguments"]
     assert list(page.context["clone_form"].fields) == ["args", "kwargs"]
@@ -213,9 +215,9 @@ def test_a_filter_can_still_spell_out_the_stored_form():
     first, second = nudge.enqueue(1, 42), nudge.enqueue(1, order_id=42)
     jobs = ActiveJob.objects.of_job(nudge.module_path)
 
-    assert ids(jobs.filter(payload__args__1=42)) == {int(first.id)}
-    assert ids(jobs.filter(payload__kwargs__order_id=42)) == {int(second.id)}
-    assert ids(jobs.filter(payload={"args": [1, 42], "kwargs": {}})) == {int(first.id)}
+    assert ids(jobs.filter(payload__args__1=42)) == {parse_id(first)}
+    assert ids(jobs.filter(payload__kwargs__order_id=42)) == {parse_id(second)}
+    assert ids(jobs.filter(payload={"args": [1, 42], "kwargs": {}})) == {parse_id(first)}
     assert ids(jobs.filter(payload={"customer_id": 1, "order_id": 42})) == ids(jobs)
 
 

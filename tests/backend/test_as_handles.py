@@ -10,9 +10,11 @@ from django.core.management import CommandError, call_command
 from django.template import Context, Template
 
 from django_pgjobs import get_job, get_jobs, monitoring, operations, views
+from django_pgjobs.backend.results import find_result
 from django_pgjobs.exceptions import InvalidOption, JobNotFound, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import enqueued, run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.app.export_tasks import export, nudge, remind_of_backport
 from tests.app.jobs import noop
@@ -27,7 +29,7 @@ def lookalike():
 
 
 def ids(jobs):
-    return [str(job.pk) for job in jobs.order_by("pk")]
+    return [find_result(job.pk).id for job in jobs.order_by("pk")]
 
 
 def render(tag, result):
@@ -39,19 +41,19 @@ def render(tag, result):
 def test_a_result_is_cancelled_and_redriven(task):
     result, other = task.enqueue(1), task.enqueue(2)
 
-    assert operations.cancel(result).cancelled == [int(result.id)]
+    assert operations.cancel(result).cancelled == [parse_id(result)]
     assert get_job(result).status == "cancelled"
     assert ids(CompletedJob.objects.of_job(task)) == [result.id]
     assert ids(ActiveJob.objects.of_job(task)) == [other.id]
 
-    assert operations.redrive([result]).redriven == [int(result.id)]
+    assert operations.redrive([result]).redriven == [parse_id(result)]
 
 
 def test_a_result_is_looked_up_and_diagnosed():
     first, second = nudge.enqueue(1), nudge.enqueue(2)
 
-    assert list(get_jobs([second, first])) == [int(second.id), int(first.id)]
-    assert monitoring.diagnose(first).job_id == int(first.id)
+    assert list(get_jobs([second, first])) == [parse_id(second), parse_id(first)]
+    assert monitoring.diagnose(first).job_id == parse_id(first)
 
 
 def test_a_job_waits_for_a_task():
@@ -59,7 +61,7 @@ def test_a_job_waits_for_a_task():
     child = noop.using(after=result, priority=100).enqueue()
 
     assert child.status == "blocked"
-    assert [run.id for run in run_jobs()] == [int(result.id), child.id]
+    assert [run.id for run in run_jobs()] == [parse_id(result), child.id]
 
 
 def test_a_result_has_a_progress_bar_and_output(client):

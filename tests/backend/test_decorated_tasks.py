@@ -8,6 +8,7 @@ import pytest
 
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.admin.conftest import url
 from tests.app.tasks import task
 
@@ -54,10 +55,10 @@ def archive(order_id):
 )
 def test_an_unchanged_clone_repeats_the_call(admin_client, declared, fields, is_positional):
     result = declared.enqueue(7) if is_positional else declared.enqueue(order_id=7)
-    form = admin_client.get(url("activejob", "change", result.id)).context["clone_form"]
+    form = admin_client.get(url("activejob", "change", parse_id(result))).context["clone_form"]
 
     shown = {field.html_name: field.value() for field in form}
-    admin_client.post(url("activejob", "act-clone", result.id), shown)
+    admin_client.post(url("activejob", "act-clone", parse_id(result)), shown)
     run_jobs()
 
     assert [job.result for job in CompletedJob.objects.all()] == [7, 7]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import django
 import pytest
@@ -12,6 +13,7 @@ from django.db import connections
 from django.test import override_settings
 
 from django_pgjobs.backend import PgJobsBackend
+from django_pgjobs.backend.results import find_result
 from django_pgjobs.models import ActiveJob
 from tests.fixtures.database import empty_tables
 from tests.fixtures.workers import wait_until
@@ -45,7 +47,7 @@ class ListingBackend(PgJobsBackend):
     def results(self):
         """Every result there is."""
         ids = in_a_thread(lambda: list(ActiveJob.objects.order_by("id").values_list("id")))
-        return [self.get_result(str(job_id)) for (job_id,) in ids]
+        return [in_a_thread(partial(find_result, job_id)) for (job_id,) in ids]
 
     def clear(self):
         """Do nothing: each test begins with empty tables."""

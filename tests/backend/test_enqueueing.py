@@ -21,7 +21,7 @@ from django_pgjobs.adapters.compat import (
     task_enqueued,
 )
 from django_pgjobs.backend import PgJobsBackend
-from django_pgjobs.backend.results import running_result
+from django_pgjobs.backend.results import find_result, running_result
 from django_pgjobs.backend.tasks import copy_task
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
@@ -29,6 +29,7 @@ from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.utils.parsing import parse_id
 from django_pgjobs.worker.attempts import build_context
 from tests.app import tasks
 from tests.factories import WORKER
@@ -63,7 +64,7 @@ class TestEnqueue:
         result = tasks.echo.enqueue(1, two=3)
 
         job = ActiveJob.objects.get()
-        assert (job.job_name, str(job.id)) == (f"{PATH}.echo", result.id)
+        assert (job.job_name, job.id) == (f"{PATH}.echo", parse_id(result))
         assert job.payload == {"args": [1], "kwargs": {"two": 3}}
 
     def test_the_result_matches_what_was_enqueued(self):
@@ -106,8 +107,8 @@ class TestEnqueue:
 
         claimed = claim_jobs(connection).jobs
 
-        by_priority = [results[index].id for index in (1, 2, 0)]
-        assert [str(job.id) for job in claimed] == by_priority
+        by_priority = [parse_id(results[index]) for index in (1, 2, 0)]
+        assert [job.id for job in claimed] == by_priority
 
     def test_receivers_get_what_the_caller_gets(self, enqueued):
         result = tasks.echo.enqueue()
@@ -163,7 +164,7 @@ class TestEnqueue:
         tasks.echo.enqueue()
         job = enqueue(f"{PATH}.echo", {"args": [1]})
 
-        assert tasks.echo.get_result(str(job.id)).args == [1]
+        assert find_result(job.id).args == [1]
 
 
 class TestPolicies:
@@ -298,7 +299,7 @@ class TestResult:
         result.refresh()
         assert (result.status, len(result.errors)) == (TaskResultStatus.FAILED, 1)
 
-        redrive_jobs(connection, [int(result.id)])
+        redrive_jobs(connection, [parse_id(result)])
 
         result.refresh()
         assert (result.status, result.attempts) == (TaskResultStatus.READY, 0)
@@ -314,7 +315,7 @@ class TestResult:
 
     def test_cancelled_before_it_ran(self):
         result = tasks.echo.enqueue()
-        cancel_jobs(connection, [int(result.id)], reason="by somebody")
+        cancel_jobs(connection, [parse_id(result)], reason="by somebody")
 
         result.refresh()
 

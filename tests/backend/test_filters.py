@@ -12,6 +12,7 @@ from django_pgjobs.arguments.payloads import ERASED
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import cancel
+from django_pgjobs.utils.parsing import parse_id
 from tests.app.jobs import collect
 from tests.app.tasks import echo
 from tests.backend.shop_tasks import export, nudge
@@ -133,8 +134,8 @@ def test_a_default_is_compared_with_another_argument(report):
 
 
 def test_a_task_has_its_defaults_too():
-    wanted = {int(export.enqueue(1).id), int(export.enqueue(1, "csv").id)}
-    other = int(export.enqueue(1, kind="pdf").id)
+    wanted = {parse_id(export.enqueue(1)), parse_id(export.enqueue(1, "csv"))}
+    other = parse_id(export.enqueue(1, kind="pdf"))
 
     assert ids(ActiveJob.objects.of_job(export).filter(payload__kind="csv")) == wanted
     assert ids(ActiveJob.objects.of_job(export).exclude(payload__kind="csv")) == {other}
@@ -151,9 +152,9 @@ def test_a_task_has_its_defaults_too():
     ids=repr,
 )
 def test_a_filter_asks_whether_a_task_was_passed_an_argument_as_it_asks_a_job(lookup):
-    passed = {int(export.enqueue(1, "pdf").id), int(export.enqueue(1, kind="csv").id)}
+    passed = {parse_id(export.enqueue(1, "pdf")), parse_id(export.enqueue(1, kind="csv"))}
     passed.add(collect.enqueue(user_id=1, kind="pdf").id)
-    left_out = {int(export.enqueue(1).id), collect.enqueue(user_id=1).id}
+    left_out = {parse_id(export.enqueue(1)), collect.enqueue(user_id=1).id}
     jobs = ActiveJob.objects.filter(job_name__in=[export.module_path, collect.name])
 
     assert ids(jobs.filter(**lookup)) == passed
@@ -165,8 +166,8 @@ def test_a_filter_asks_whether_a_task_was_passed_an_argument_as_it_asks_a_job(lo
 
 
 def test_so_it_does_about_a_part_of_an_argument_and_about_the_stored_form():
-    paged = int(export.enqueue(1, "csv", {"page": 2}).id)
-    whole = int(export.enqueue(1, rows={}).id)
+    paged = parse_id(export.enqueue(1, "csv", {"page": 2}))
+    whole = parse_id(export.enqueue(1, rows={}))
     jobs = ActiveJob.objects.of_job(export)
 
     assert ids(jobs.filter(payload__rows__has_key="page")) == {paged}

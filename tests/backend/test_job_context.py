@@ -12,6 +12,7 @@ from django_pgjobs.adapters.compat import TaskResultStatus
 from django_pgjobs.handler.context import mark_cancelled, reported_progress
 from django_pgjobs.operations import cancel
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app import export_tasks as tasks
 from tests.fixtures.workers import wait_until
 
@@ -39,7 +40,7 @@ def test_a_running_task_reports_progress_and_sees_its_cancellation(worker, task,
 
     result.refresh()
     assert progress == JobProgress(1, 4, "Reading")
-    assert cancellation.requested == [int(result.id)]
+    assert cancellation.requested == [parse_id(result)]
     assert get_job(result).status == "cancelled"
     assert result.status is TaskResultStatus.FAILED
 
@@ -50,7 +51,7 @@ def test_a_task_gets_the_context_of_its_own_job(db):
 
     (run,) = run_jobs()
 
-    assert run.result["id"] == int(result.id)
+    assert run.result["id"] == parse_id(result)
     assert (run.result["has_job"], run.result["is_cancelled"]) == (True, False)
     assert run.output == "Exported"
 

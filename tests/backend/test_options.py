@@ -16,6 +16,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import put_schedule
 from django_pgjobs.store.enqueue import store_declarations
 from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.backend.options import set_options
 from tests.backend.shop_tasks import export, nudge, poll
@@ -64,7 +65,7 @@ def test_a_restarted_task_gets_the_result_of_the_cancelled_one(settings):
     set_options(settings, {export: {"unique_by": "user_id"}})
     old = export.enqueue(7)
     with running():
-        get_job(int(old.id)).cancel()
+        get_job(parse_id(old)).cancel()
         new = export.enqueue(7)
     run_jobs()
 
@@ -80,7 +81,7 @@ def test_other_tasks_get_none_of_a_tasks_options(settings):
     results = [nudge.enqueue(1, 2), nudge.enqueue(1, 2), export.enqueue(1)]
 
     attempts = ActiveJob.objects.order_by("pk").values_list("pk", "max_attempts")
-    assert list(attempts) == list(zip((int(one.id) for one in results), [3, 3, 2], strict=True))
+    assert list(attempts) == list(zip((parse_id(one) for one in results), [3, 3, 2], strict=True))
 
 
 def test_the_settings_override_the_decorator(settings, monkeypatch):
@@ -124,7 +125,8 @@ def test_a_unique_task_enqueues_its_next_run(settings):
     run_jobs()
 
     first.refresh()
-    assert first.return_value == str(ActiveJob.objects.get().pk) == poll.enqueue(7).id
+    assert first.return_value == poll.enqueue(7).id
+    assert parse_id(first.return_value) == ActiveJob.objects.get().pk
 
 
 def test_sql_gives_a_task_no_key(settings):
@@ -146,7 +148,7 @@ def test_a_scheduled_run_has_the_key_of_an_enqueue(settings, storing, arguments)
     advance("1 day", schedules=["nightly"])
     scheduled = ActiveJob.objects.get()
 
-    assert export.enqueue(7).id == str(scheduled.pk)
+    assert parse_id(export.enqueue(7)) == scheduled.pk
     assert export.enqueue(8).id != str(scheduled.pk)
 
 
@@ -189,7 +191,9 @@ def test_a_worker_limits_each_value_of_an_argument(worker, settings, storing):
     export.enqueue(7, "pdf")
 
     wait_until(lambda: CompletedJob.objects.count() == 3, "another kind runs")
-    wait_until(lambda: ActiveJob.objects.filter(pk=held.id, status="blocked").exists(), "it waits")
+    wait_until(
+        lambda: ActiveJob.objects.filter(pk=parse_id(held), status="blocked").exists(), "it waits"
+    )
     assert ActiveJob.objects.get().held_by == 'limit exports/7,"csv"'
 
 
@@ -201,7 +205,9 @@ def test_concurrency_applies_to_a_task_of_the_backport(worker, settings):
     tasks.echo.enqueue()
 
     wait_until(CompletedJob.objects.exists, "the other task runs")
-    wait_until(lambda: ActiveJob.objects.filter(pk=held.id, status="blocked").exists(), "it waits")
+    wait_until(
+        lambda: ActiveJob.objects.filter(pk=parse_id(held), status="blocked").exists(), "it waits"
+    )
 
 
 def test_a_key_that_names_no_parameter_is_refused(settings):
@@ -236,7 +242,7 @@ def test_a_path_that_names_no_task_gets_a_warning(settings, monkeypatch):
 
     warnings = task_backends["default"].check()
 
-    assert [one.id for one in warnings] == ["pgjobs.W060"] * len(paths)
+    assert [one.id for one in warnings] == ["pgjobs.E060"] * len(paths)
     assert all(repr(path) in one.msg for path, one in zip(paths, warnings, strict=True))
     assert export.module_path in warnings[-1].hint
 
@@ -249,5 +255,5 @@ def test_an_option_beside_options_gets_a_warning(settings, key, warnings):
 
     found = task_backends["default"].check()
 
-    assert [warning.id for warning in found] == ["pgjobs.W060"] * warnings
+    assert [warning.id for warning in found] == ["pgjobs.E060"] * warnings
     assert all(repr(key) in warning.msg and "OPTIONS" in warning.hint for warning in found)

@@ -16,6 +16,7 @@ from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import put_schedule, run_schedule
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.app.export_tasks import export, nudge, remind_of_backport
 from tests.backend.options import set_options
@@ -51,7 +52,7 @@ def test_a_task_runs_on_its_schedule(add, arguments):
     advance("1 day", schedules=[nudge])
     (run,) = run_jobs()
 
-    assert nudge.get_result(str(run.id)).return_value == [7, 3, []]
+    assert run.result == [7, 3, []]
 
 
 def test_a_task_of_the_backport_runs_on_its_schedule(add):
@@ -140,7 +141,7 @@ def test_a_scheduled_run_holds_the_unique_key_of_its_task(add, settings, encrypt
 
     job_id = run_schedule(CronSchedule.objects.get(name="nightly").pk)
 
-    assert nudge.enqueue(7).id == str(job_id)
+    assert parse_id(nudge.enqueue(7)) == job_id
     assert ("ann@" in str(ActiveJob.objects.values("payload").get())) is not encrypts
     assert_enqueued(nudge, 7, tags=["ann@example.com"])
     assert [run.result for run in run_jobs()] == [[7, 3, ["ann@example.com"]]]

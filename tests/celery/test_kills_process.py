@@ -27,7 +27,6 @@ def test_no_task_is_lost_and_every_chord_body_runs_while_workers_are_killed(
     assert report.broken == set()
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("scenario", sample(["errors", "crashes", "lost_worker"]))
 def test_mishaps_have_the_effects_that_they_have_on_a_broker(processes, scenario):
     shop = Shop(processes, OURS)

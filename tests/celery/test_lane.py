@@ -151,7 +151,7 @@ def test_a_job_that_needs_a_row_stays_in_postgresql(lane, declare):
     given = {
         "queue": "other",
         "group": "g",
-        "idempotency_key": "k",
+        "unique_key": "k",
         "max_attempts": 1,
         "expires": timedelta(hours=1),
     }

@@ -19,9 +19,13 @@ from typing import Any
 import django
 from django.db import Error, connection, transaction
 
+import django_pgjobs
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.producer.enqueueing import EnqueuedJob
 from tests.ledger import Gates, note_enqueue, note_gates
+
+#: Before 0.16, ``unique_key`` had the other name.
+KEY_OPTION = "unique_key" if hasattr(django_pgjobs.JobContext, "patched") else "idempotency_key"
 
 #: Seconds between two transactions, on average.
 PAUSE = 0.05
@@ -254,7 +258,7 @@ class Producer:
         if self._random.random() < 0.02:
             options["expires"] = timedelta(seconds=1)
         if self._random.random() < 0.02:
-            options["idempotency_key"] = f"key-{self._random.randrange(5)}"
+            options[KEY_OPTION] = f"key-{self._random.randrange(5)}"
         return getattr(jobs, kind).using(**options)
 
     def _misbehave(self) -> None:

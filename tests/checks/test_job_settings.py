@@ -206,4 +206,4 @@ def test_unique_for_is_found_in_a_tasks_module(run):
     """
     tasks = JOBS.replace("@job", "@job(unique_for='91 days')")
 
-    assert "pgjobs.W021" in run(program, tasks=tasks)
+    assert "pgjobs.E021" in run(program, tasks=tasks)

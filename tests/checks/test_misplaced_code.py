@@ -52,7 +52,7 @@ def test_a_decorator_above_job(declare, monkeypatch, source, count):
     monkeypatch.setitem(sys.modules, "billing", module := ModuleType("billing"))
     exec(PRELUDE + source, vars(module))  # noqa: S102
 
-    assert ["billing.bill" in one for one in reported("pgjobs.W007")] == [True] * count
+    assert ["billing.bill" in one for one in reported("pgjobs.E014")] == [True] * count
 
 
 @pytest.mark.parametrize(
@@ -75,6 +75,6 @@ def test_a_decorator_above_job(declare, monkeypatch, source, count):
 def test_a_setting_outside_pgjobs(name, value, used, count):
     # The fixture would add the suite's own keys to PGJOBS.
     with override_settings(PGJOBS=used, **{name: value}):
-        found = reported("pgjobs.W006")
+        found = reported("pgjobs.E013")
 
     assert [name in one and "'CONCURRENCY'" in one for one in found] == [True] * count

@@ -10,7 +10,6 @@ from django.core.management import CommandError, call_command
 from django.db import connections
 
 from django_pgjobs.checks import check_settings
-from django_pgjobs.definitions.privacy.encryption import new_key
 from tests.docs.blocks import DOCS, blocks_of
 
 pytestmark = pytest.mark.quick
@@ -193,29 +192,3 @@ def test_psycopg2_beside_psycopg_3_is_a_warning(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
 
     assert len(warnings_of("pgjobs.W002")) == 1
-
-
-@pytest.mark.parametrize(
-    ("value", "count"),
-    [
-        ({"ENCRYPT": True}, 1),
-        ({"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}, 0),
-        ({}, 0),
-        ({"ENCRYPT": True, "UNKNOWN": 1}, 0),
-    ],
-    ids=["no key", "key", "off", "invalid"],
-)
-def test_encryption_without_a_key_is_a_warning(settings, value, count):
-    settings.PGJOBS = value
-
-    assert len(warnings_of("pgjobs.W003")) == count
-
-
-def test_a_job_that_encrypts_without_a_key_is_a_warning_before_a_deploy(settings):
-    settings.PGJOBS = {}
-    assert warnings_of("pgjobs.W004") == []
-    (message,) = warnings_of("pgjobs.W004", deploy=True)
-    assert "tests.pay" in message
-
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
-    assert warnings_of("pgjobs.W004", deploy=True) == []

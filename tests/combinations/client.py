@@ -8,12 +8,15 @@ from time import time
 
 from django.db import DatabaseError, transaction
 
+import django_pgjobs
 from django_pgjobs import Batch, enqueue_batch, enqueue_many, exceptions
 from django_pgjobs.models import ActiveJob
 from tests import ledger
 
 #: Older revisions have neither ``if_started`` nor ``EnqueuedJob.outcome``.
 HAS_IF_STARTED = hasattr(exceptions, "JobAlreadyStarted")
+#: Before 0.16, ``unique_key`` had the other name.
+KEY_OPTION = "unique_key" if hasattr(django_pgjobs.JobContext, "patched") else "idempotency_key"
 
 CALLBACKS = {"on_success": "after", "on_failure": "after_failed", "always": "after_ended"}
 
@@ -111,7 +114,7 @@ class _Item:
         batches = [handle for handle in handles if isinstance(handle, Batch)]
         parents = {pick(handles, n).id: pick(handles, n) for n in spec.parent_picks if handles}
         options = {
-            "idempotency_key": f"key {spec.key}" if spec.has_explicit_key else None,
+            KEY_OPTION: f"key {spec.key}" if spec.has_explicit_key else None,
             "replace": spec.replace,
             "if_started": spec.if_started if HAS_IF_STARTED else None,
             "group": spec.group,

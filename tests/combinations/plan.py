@@ -29,7 +29,7 @@ EXHAUSTED_FOR = 1
 
 #: How often each feature applies in a scenario that uses it.
 FEATURES = {
-    "idempotency_key": 0.7,
+    "unique_key": 0.7,
     "replace": 0.5,
     "group": 0.7,
     "after": 0.3,
@@ -58,7 +58,7 @@ FOCUSES = [
     ("", []),
     ("replace overlap delay", [{"uniqueness": "unique"}]),
     ("replace after hold", [{"uniqueness": "unique"}]),
-    ("replace failure redrive idempotency_key", []),
+    ("replace failure redrive unique_key", []),
     ("group hold release", [{"uniqueness": "debounce"}, {"uniqueness": ""}]),
     ("group hold overlap", [{"uniqueness": "debounce", "is_grouped": True}, {"is_grouped": True}]),
     ("many overlap rush", [{"uniqueness": "unique", "limits": (), "is_grouped": False}]),
@@ -295,7 +295,7 @@ class _Draw:
     def spec(self):
         spec = replace(
             self.independent_spec(),
-            has_explicit_key=self.uses("idempotency_key"),
+            has_explicit_key=self.uses("unique_key"),
             batch_pick=self.either("join", [0, 0, 0, 1]),
         )
         uniqueness = spec.kind.uniqueness

@@ -134,8 +134,48 @@ def test_a_test_run_neither_looks_for_a_copy_nor_stores_an_origin(original, clon
     assert execute(copy, "TABLE pgjobs_origin") == before
 
 
+def test_the_row_is_written_only_when_it_changes(role, original):
+    execute(original, f"GRANT ALL ON pgjobs_origin TO {role}")
+    addresses = [original, make_conninfo(original, user=role)]
+    assert all(map(is_accepted, addresses))
+    version = execute(original, "SELECT xmin::text FROM pgjobs_origin")
+
+    assert all(map(is_accepted, addresses))
+
+    assert execute(original, "SELECT xmin::text FROM pgjobs_origin") == version
+
+
+def test_processes_with_two_addresses_run_throughout_a_rotation(role, original, settings):
+    execute(original, f"GRANT ALL ON pgjobs_origin TO {role}")
+    pooled = make_conninfo(original, user=role)
+    rotation = [
+        (original, "new", ["old"]),
+        (pooled, "old", []),
+        (original, "new", []),
+        (pooled, "new", []),
+    ]
+
+    for address, settings.SECRET_KEY, settings.SECRET_KEY_FALLBACKS in rotation:
+        assert is_accepted(address)
+
+
+def test_another_login_and_key_are_refused_until_a_release_without_them_writes_the_row(
+    role, original, settings
+):
+    assert is_accepted(original)
+    settings.SECRET_KEY = "staging"
+    elsewhere = make_conninfo(original, user=role)
+    assert not is_accepted(elsewhere)
+
+    storage_id = "regexp_replace(storage_id, '[0-9]+$', pg_current_xact_id()::xid::text)"
+    execute(original, f"UPDATE pgjobs_origin SET storage_id = {storage_id}")
+
+    assert is_accepted(elsewhere)
+
+
 def test_a_locked_origin_does_not_stop_a_worker(original):
     assert is_accepted(original)
+    rewrite_row(original)
 
     with psycopg.connect(original) as other:
         other.execute("SELECT FROM pgjobs_origin FOR UPDATE")

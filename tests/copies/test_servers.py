@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.store.ddl import read_ddl
+from tests.rig.processes import wait_until
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import run_as_server
 
@@ -25,7 +26,8 @@ DROP_KEYS = (
 @pytest.fixture
 def server(db, outside_tests, django_db_blocker):
     """Return a server whose database "shop" a worker has used."""
-    with django_db_blocker.unblock(), PostgresServer.ephemeral(settings=FAST) as server:
+    logical = FAST | {"wal_level": "logical"}
+    with django_db_blocker.unblock(), PostgresServer.ephemeral(settings=logical) as server:
         execute(create_shop(server), read_ddl())
         assert is_accepted(server.url("shop"))
         yield server
@@ -77,16 +79,48 @@ def test_a_restore_after_dropdb_runs(server):
     assert is_accepted(server.url("shop"))
 
 
-def test_a_promoted_standby_runs_and_so_does_an_older_backup_on_it(server):
-    script = dump(server.url("shop"))
+def test_a_promoted_standby_runs_but_a_dump_that_lacks_its_address_does_not(server):
+    earlier = dump(server.url("shop"))
     with server.standby() as standby:
-        server.stop()
-
         standby.promote()
 
         assert is_accepted(standby.url("shop"))
-        restore(create_shop(standby), script)
+        later = dump(standby.url("shop"))
+        restore(create_shop(standby), later)
         assert is_accepted(standby.url("shop"))
+        # This is also what staging looks like, on a server from production's machine image.
+        restore(create_shop(standby), earlier)
+        assert not is_accepted(standby.url("shop"))
+
+
+def test_a_disk_copy_is_refused_with_another_key_but_not_during_a_rotation(server, settings):
+    production_key = settings.SECRET_KEY
+    with server.standby() as snapshot:
+        snapshot.promote()
+        settings.SECRET_KEY = "staging"
+
+        assert not is_accepted(snapshot.url("shop"))
+        assert is_accepted(server.url("shop"))
+        settings.SECRET_KEY_FALLBACKS = [production_key]
+        assert is_accepted(snapshot.url("shop"))
+
+
+def test_a_blue_green_upgrade_runs_although_a_worker_has_connected_meanwhile(server):
+    blue = server.url("shop")
+    execute(blue, "CREATE PUBLICATION switch FOR TABLE pgjobs_origin, queue_config")
+    with PostgresServer.ephemeral(settings=FAST) as upgraded:
+        with server.standby() as clone:
+            clone.promote()
+            upgrade(clone, upgraded)
+        green = upgraded.url("shop")
+        subscribe = f"CONNECTION '{blue}' PUBLICATION switch WITH (copy_data = false)"
+        execute(green, f"CREATE SUBSCRIPTION switch {subscribe}")
+        assert is_accepted(blue)
+        execute(blue, "INSERT INTO queue_config (queue_name) VALUES ('last')")
+        wait_until(lambda: execute(green, "TABLE queue_config"), "green has caught up")
+        execute(green, "DROP SUBSCRIPTION switch")
+
+        assert is_accepted(green)
 
 
 def test_an_upgraded_server_runs_and_so_does_its_next_backup(server):

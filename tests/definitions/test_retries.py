@@ -59,17 +59,10 @@ def database_error(kind, cause, message="no"):
     "error",
     [
         django.core.exceptions.ValidationError("no"),
-        django.core.exceptions.FieldError("no"),
-        django.core.exceptions.FieldDoesNotExist("no"),
-        django.db.ProgrammingError("no"),
-        django.db.NotSupportedError("no"),
-        database_error(django.db.ProgrammingError, psycopg.errors.SyntaxError, "syntax"),
-        psycopg.errors.SyntaxError("no"),
         UndecodablePayload("no"),
         InvalidPayload("no"),
         InvalidHandler("no"),
         InvalidOption("no"),
-        psycopg.NotSupportedError("no"),
         pydantic.PydanticUserError("no", code=None),
         SlowValidation("slow"),
         ExceptionGroup("no", [django.core.exceptions.ValidationError("no")]),
@@ -125,6 +118,24 @@ def test_transient_and_unknown_errors_are_retried(error):
 def test_errors_caused_by_a_migration_or_pooler_are_retried(cause):
     assert is_retryable(cause("no"))
     assert is_retryable(database_error(django.db.ProgrammingError, cause))
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        django.core.exceptions.FieldError("no"),
+        django.core.exceptions.FieldDoesNotExist("no"),
+        django.db.ProgrammingError("no"),
+        django.db.NotSupportedError("no"),
+        database_error(django.db.ProgrammingError, psycopg.errors.SyntaxError, "syntax"),
+        psycopg.errors.SyntaxError("no"),
+        psycopg.NotSupportedError("no"),
+    ],
+    ids=lambda error: f"{type(error).__module__}.{error!r}",
+)
+def test_a_mistake_in_a_query_is_retried_unless_the_job_discards_it(error):
+    assert is_retryable(error)
+    assert not is_retryable(error, discard_on=(type(error),))
 
 
 def test_job_options_override_the_defaults():

@@ -130,6 +130,7 @@ from django.db import transaction
 from django.shortcuts import redirect, render
 
 basket: Any
+orders: Any
 Order: Any
 add_to_export: Any
 DATABASES: dict[str, Any]

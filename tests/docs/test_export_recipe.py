@@ -10,7 +10,7 @@ import pytest
 from .blocks import DOCS
 from .recipes import RecipeReader
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 #: An upload lasts for as long as the customer's script holds the advisory lock.
 STORAGE = """

@@ -60,12 +60,14 @@ class Owner(Reader):
         self.environment["DATABASE_URL"] = pooled.url(self.names[1])
 
     def restart_worker(self):
+        """Return what the new worker has logged until its start."""
         if self.worker:
             self.worker.terminate()
             assert self.worker.wait() == 0
-        starts = self.output().count("worker started") if self.worker else 0
+        before = len(self.output()) if self.worker else 0
         self.worker = self.start("manage.py", "pgjobs_worker")
-        wait_for(lambda: self.output().count("worker started") > starts, "the worker starts")
+        wait_for(lambda: "worker started" in self.output()[before:], "the worker starts")
+        return self.output()[before:]
 
     def enqueue(self, count):
         calls = f"for _ in range({count}): send_receipts.enqueue(); pack_order.enqueue(items=0)"
@@ -131,11 +133,12 @@ def test_no_job_dies_and_nothing_stalls_unreported(tmp_path, pgbouncer):
         owner.run("manage.py", "migrate")
         owner.skip_delays()
 
-        # Its code is rolled back, without migrate.
+        # Its code is rolled back, without migrate. The worker says how to restore the schedule.
         jobs.write_text(without_schedule + SCHEDULE)
         owner.write("orders/models.py", MODELS)
         (tmp_path / "orders/migrations/0002_order_gift.py").unlink()
-        owner.restart_worker()
+        assert "orders.jobs.tick. If this is the latest code" in owner.restart_worker()
+        owner.run("manage.py", "pgjobs_schedules", "--sync")
         owner.wait_for_schedule()
 
         # The host hands out a pooled URL.

@@ -15,6 +15,7 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from django_pgjobs.models import JobAttempt
+from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
 from tests.docs.blocks import DOCS, blocks_of
 from tests.outbox.webhooks import configure, receiver, send, start_receiver, wait
@@ -115,6 +116,16 @@ def test_an_event_is_retried_if_its_customer_cannot_be_read(customer, receiver, 
     wait("1s")
 
     assert (event.status, receiver.requests) == ("failed", [])
+
+
+def test_no_secret_from_an_override_sends_nothing(customer, receiver, monkeypatch):
+    monkeypatch.setattr(type(get_target("customers")), "secrets_of", lambda self, event: [])
+    (event,) = send(customer.webhook_url, tenant=customer)
+
+    wait("1s")
+
+    assert "secrets_of() returned" in JobAttempt.objects.filter(job_id=event.id)[0].error_message
+    assert receiver.requests == []
 
 
 def test_a_blank_secret_is_blamed_on_its_source(customer, receiver):

@@ -18,7 +18,7 @@ __all__ = ["web"]
 
 CHECKLIST = DOCS / "start" / "production.md"
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 
 class Operator(TutorialReader):

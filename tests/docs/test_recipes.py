@@ -12,7 +12,7 @@ from .recipes import RecipeReader
 
 __all__ = ["smtp"]
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 LOG_IN = """
 from django.contrib.auth.models import User

@@ -39,6 +39,9 @@ def name_session():
         cursor.execute("SELECT current_schema(), pg_backend_pid()")
         return list(cursor.fetchone())
 
+@job(unique_by="payee", unique_for="30 days")
+def pay(payee): ...
+
 @job(on_failure=name_session, max_attempts=1, unique_by=[])
 def fail():
     from django_pgjobs import Cancel
@@ -73,6 +76,41 @@ for name in ["acme", "acme", "bolt", "public"] * 3:
         name_session.enqueue()
 """
 
+EARLIER_PAYMENT = """
+from django_tenants.utils import schema_context
+from shop.jobs import pay
+
+with schema_context("acme"):
+    pay.enqueue("acme")
+"""
+
+# Before it, the job with the key was stored without a schema and a tenant.
+LATER_PAYMENTS = """
+from django.contrib.auth.models import User
+from django.db import connection
+from django_pgjobs import tenant_number
+from django_pgjobs.operations.access.tenants import tenant_scope
+from django_tenants.utils import schema_context
+from shop.jobs import pay
+
+with connection.cursor() as cursor:
+    cursor.execute("UPDATE jobs_completed SET meta = meta - 'data'")
+pay.enqueue("any")
+for name in ("acme", "bolt"):
+    with schema_context(name):
+        print(pay.enqueue(name).created, pay.enqueue("any").created, bool(pay.find(payee=name)))
+        assert list(tenant_scope(User(is_superuser=True))) == [tenant_number(name)]
+assert tenant_scope(User(is_superuser=True)) is None
+"""
+
+SCHEDULES = """
+from django_pgjobs.operations import put_schedule, run_schedule
+from shop.jobs import name_session
+
+for tenant in ("bolt", 7, "nobody"):
+    run_schedule(put_schedule(name_session, name="yearly", cron="0 0 1 1 *", tenant=tenant).pk)
+"""
+
 RESULTS = """
 from django_pgjobs.models import CompletedJob
 
@@ -81,7 +119,7 @@ for name in ("build_report", "name_session"):
     print([job.result for job in jobs])
 """
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.timeout(600)
@@ -96,10 +134,8 @@ def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
         developer.install(wheel, "psycopg[binary]", "django-tenants>=4")
         developer.run("-m", "django", "startproject", "mysite", ".")
         developer.write("customers/models.py", CUSTOMERS)
-        developer.write("shop/tenants.py", blocks["shop/tenants.py"])
         developer.write("shop/jobs.py", blocks["shop/jobs.py"] + FURTHER_JOB)
-        settings = SETTINGS + blocks["mysite/settings.py, at the end"]
-        developer.write("mysite/settings.py", settings, at_the_end=True)
+        developer.write("mysite/settings.py", SETTINGS, at_the_end=True)
         developer.make_database()
         developer.run("manage.py", "makemigrations", "customers")
         developer.run("manage.py", "migrate_schemas", "--shared")
@@ -124,3 +160,19 @@ def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
         later = ast.literal_eval(shell(RESULTS).splitlines()[1])[len(sessions) :]
         assert [schema for schema, _ in later] == ["acme", "acme", "bolt", "public"] * 3
         assert len({pid for _, pid in later}) < len(later)
+
+        shell(SCHEDULES)
+        developer.run("manage.py", "pgjobs_worker", "--until-empty", "--concurrency", "1")
+
+        scheduled = ast.literal_eval(shell(RESULTS).splitlines()[1])[-3:]
+        assert sorted(schema for schema, _ in scheduled) == ["bolt", "public", "public"]
+
+        # The site's own setting wins. Without it, the key of that job still counts.
+        developer.write(
+            "mysite/settings.py", "\nPGJOBS = {'CURRENT_TENANT': None}", at_the_end=True
+        )
+        shell(EARLIER_PAYMENT)
+        developer.run("manage.py", "pgjobs_worker", "--until-empty")
+        developer.write("mysite/settings.py", "\ndel PGJOBS", at_the_end=True)
+
+        assert shell(LATER_PAYMENTS).splitlines()[:2] == ["False True True", "True True True"]

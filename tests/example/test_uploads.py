@@ -35,6 +35,8 @@ def read_cells(content):
         CLEAN.replace("\n", "\n\n,,\n"),
         CLEAN.replace("sku,name,price", "SKU,Name,Price"),
         CLEAN.replace("1249.90", '"1,249.90"'),
+        CLEAN.replace("4.50", '"4,50\u00a0€"').replace("1249", "€1249"),
+        "sku,name,price,\nTEA-1,Grüner Tee,4.50,new in May\nPOT,Pot,1249.90,",
         "Price list\n\n" + CLEAN,
         "sep=;\nsku;name;price\nTEA-1;Grüner Tee;4,50\nPOT;Pot;1.249,90",
         '"sku";"name";"price"\n"TEA-1";"Grüner\nTee";"4.50"\n"POT";"Pot";"1 249,90"',
@@ -42,7 +44,7 @@ def read_cells(content):
     ],
     ids=lambda text: text[:100],
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_ordinary_files_give_the_same_products(text, encoding):
     assert read_cells(text.encode(encoding)) == PRODUCTS
 
@@ -51,9 +53,8 @@ def test_an_accent_is_joined_to_its_letter():
     assert read_cells(CLEAN.replace("ü", "u\u0308").encode()) == PRODUCTS
 
 
-@pytest.mark.parametrize("name", ["products.csv", "products-windows-1252.csv"])
-def test_the_sample_files_have_the_same_products(name):
-    rows = read_products((DATA / name).read_bytes())
+def test_the_sample_file_is_read():
+    rows = read_products((DATA / "products.csv").read_bytes())
 
     assert [(values["name"], str(values["price"])) for values in map(clean_row, rows)] == [
         ("Grüner Tee", "4.50"),
@@ -78,12 +79,13 @@ def test_utf_8_is_not_mistaken_for_windows_1252(name):
     ("content", "named"),
     [
         (bytes(range(256)), "UTF-8"),
-        (CLEAN.encode() + b"A,\0,1", "NUL"),
-        (CLEAN.replace("1249", "1,249").encode(), "Line 3"),
-        (b"sku,name,price\nTEA,Tea,4,50", "Line 2"),
-        (b"sku,name,price,\nTEA,Tea,4,50", "Line 2"),
-        (b"sku,name,price,notes\nA,A,1,\nTEA,Tea,4,50,", "Line 3"),
-        (CLEAN.encode() + b'A,"Open,1\nB,B,2', "Line 5"),
+        (CLEAN.encode() + b"A,\0,1", "UTF-8"),
+        *((CLEAN.encode(encoding), "UTF-8") for encoding in ("cp850", "cp1252", "utf-16")),
+        (CLEAN.replace("1249", "1,249").encode(), "Row 3"),
+        (b"sku,name,price\nTEA,Tea,4,50", "Row 2"),
+        (b"sku,name,price,\nTEA,Tea,4,50", "Row 2"),
+        (b"sku,name,price,notes\nA,A,1,\nTEA,Tea,4,50,", "Row 3"),
+        (CLEAN.encode() + b'A,"Open,1\nB,B,2', "Row 4"),
         (b"sku,name\nTEA,Tea", "price"),
         (b"sku,name,price,price\nTEA,Tea,4,5", "once"),
         (b"sku,name,price\n", "no products"),
@@ -95,8 +97,15 @@ def test_a_doubtful_file_is_rejected(content, named):
         read_products(content)
 
 
+def test_an_error_names_the_row_of_the_spreadsheet():
+    *_, row = read_products(b'sep=;\nsku;name;price\nA;"Two\nlines";1\n\nB;"Of\nB";-1,00')
+
+    with pytest.raises(ValidationError, match=r"Row 4, price: .*greater than or equal to 0"):
+        clean_row(row)
+
+
 def test_an_ambiguous_price_is_left_for_the_job_to_report():
     (row,) = read_products(b"sku;name;price\nPOT;Pot;1,249")
 
-    with pytest.raises(ValidationError, match="Line 2, price"):
+    with pytest.raises(ValidationError, match="Row 2, price"):
         clean_row(row)

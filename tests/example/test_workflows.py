@@ -240,10 +240,11 @@ def test_the_guide_shows_the_code_of_the_examples():
         assert block.code == f"# {block.caption}\n{source[source.index('@job') :]}"
 
 
-def test_the_guide_lists_every_example():
+def test_the_reference_lists_every_example():
     files = {path.name for path in Path(services.__file__).parent.glob("*.py")}
 
-    listed = re.findall(r"^\| `(\w+\.py)` \|", GUIDE.read_text(encoding="utf-8"), re.MULTILINE)
+    text = (GUIDE.parents[1] / "reference" / "steps.md").read_text(encoding="utf-8")
+    listed = re.findall(r"^\| `(\w+\.py)` \|", text, re.MULTILINE)
 
     assert set(listed) == files - {"__init__.py", "services.py"}
 

@@ -31,6 +31,7 @@ FOR_HANDLERS = {
     *("slot", "batch", "parents", "aparents", "tenant"),
     *("step", "sleep", "receive", "wait_for_job", "wait_for_batch", "skip_unfinished_steps"),
     *("astep", "asleep", "areceive", "await_for_job", "await_for_batch"),
+    *("patched", "apatched"),
 }
 
 

@@ -229,7 +229,9 @@ def test_an_error_without_a_traceback_has_a_fingerprint():
 
 @pytest.mark.parametrize("has_encrypted", [False, True])
 def test_stderr_is_left_out_if_the_stored_arguments_were_encrypted(has_encrypted):
-    context = JobContext(id=1, name="tests.noop", _has_encrypted=has_encrypted)
+    context = JobContext(
+        id=1, name="tests.noop", _encrypted_payload="{}" if has_encrypted else None
+    )
 
     text = with_stderr("", CalledProcessError(1, "pay", stderr="No account DE02"), context)
 

@@ -24,11 +24,12 @@ def test_a_long_export_meets_a_failover(day):
     day.jobs_end()
 
 
+# With a failure hook, it would be stopped with its lease.
 @play(**TIMINGS)
 def test_a_once_only_charge_is_answered_after_a_failover(day):
-    day.expect("charge_once", ["payment"])
+    day.expect("charge_without_hook", ["payment"])
     day.provider.hold("payment")
-    day.run("charge_once.enqueue()")
+    day.run("charge_without_hook.enqueue()")
     day.wait_for("payment")
 
     day.fail_over(seconds=OUTAGE)

@@ -29,10 +29,10 @@ HOOKS = {
     "celery/lane.py: send": "The job is lost. This is the exception to the rule.",
     "handler/transactions.py: open": "Nothing: it sets a flag in this process.",
     "handler/steps/records.py: _save": "The job's next step resets its attempts.",
-    "mail/repeats.py: remember_on_commit": "A retry queues the mail again.",
+    "mail/repeats.py: _remember_on_commit": "A retry queues the mail again.",
     "producer/gates/after_commit.py: unblock_after_commit": "Maintenance unblocks the jobs.",
     "producer/gates/late_members.py: cancel_added_members": "The signal isn't sent.",
-    "producer/handles/messages.py: write_message": "Maintenance resumes the job.",
+    "producer/handles/messages.py: _write": "Maintenance resumes the job.",
     "producer/keys/replacement.py: _change_duplicates": (
         "The old job is still superseded, unless its successor is erased while it runs."
     ),

@@ -109,6 +109,7 @@ def main() -> int:
     settings.configure(
         DATABASES={"default": environ.Env().db_url()},
         INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django_pgjobs"],
+        SECRET_KEY="for-tests-only",
         TIME_ZONE="UTC",
         PGJOBS={"SECRETS": "allow"},
     )

@@ -35,3 +35,21 @@ def attempt():
 
 def recipients(server):
     return [envelope.rcpt_tos for envelope in server.received]
+
+
+def fail(context, times=1):
+    if context.claims <= times:
+        raise ConnectionError("The CRM is down.")
+
+
+def finish(job, pause=timedelta(hours=1)):
+    for _ in range(6):
+        run_jobs(raise_errors=False)
+        advance(pause)
+    assert not ActiveJob.objects.exists()
+    assert job.status == "completed"
+
+
+def sends_and_fails(context):
+    send()
+    fail(context)

@@ -48,7 +48,7 @@ def test_the_most_specific_option_wins(settings):
     assert stored("scheduled_at", "expires_at")[1] == (at, at + timedelta(hours=1))
 
 
-@pytest.mark.parametrize("options", [{"idempotency_key": "a"}, {"priority": "high"}])
+@pytest.mark.parametrize("options", [{"unique_key": "a"}, {"priority": "high"}])
 def test_a_bad_option_raises_in_the_caller(options):
     with pytest.raises(InvalidOption, match=next(iter(options))), email_options(**options):
         send()

@@ -34,7 +34,7 @@ def test_cloning_a_sent_email_is_refused(server, admin_client, bulk):
 
 
 def test_a_clone_of_a_rejected_email_is_delivered(server, admin_client):
-    server.replies["DATA"] = "554 Spam"
+    server.replies["DATA"] = "552 Too large"
     send()
     assert attempt() == "dead"
     server.replies.clear()

@@ -25,6 +25,7 @@ from django.urls import include, path
 from django.utils.log import AdminEmailHandler
 
 from django_pgjobs import operations
+from django_pgjobs.definitions.privacy.encryption import stored_arguments
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.mail import EmailBackend, delivery, send_email
@@ -81,7 +82,22 @@ def test_a_rollback_sends_nothing(server):
         (ANN, "550 Unknown", "dead"),
         ("DATA", "550 5.4.5 Daily sending limit exceeded", "failed"),
         ("DATA", "452 Full", "failed"),
-        ("DATA", "554 Spam", "dead"),
+        ("DATA", "554 Spam", "failed"),
+        # Google Workspace's relay, and Microsoft 365's throttling and blocked senders.
+        (
+            "DATA",
+            "550-5.7.1 Daily SMTP relay limit exceeded for user\r\n550 5.7.1 gsmtp",
+            "failed",
+        ),
+        ("DATA", "550 5.2.251 Sender throttled due to continuous mailbox full errors.", "failed"),
+        ("MAIL", "550 5.1.8 Access denied, bad outbound sender", "failed"),
+        ("MAIL", "550 5.7.705 Access denied, tenant has exceeded threshold", "failed"),
+        # RFC 1870 and RFC 3463.
+        ("MAIL", "552 Message size exceeds fixed maximum message size", "dead"),
+        ("MAIL", "501 5.1.7 Bad sender address syntax", "dead"),
+        ("DATA", "552 5.3.4 Message too big for system", "dead"),
+        ("DATA", "554 5.6.0 Corrupt message content", "dead"),
+        ("DATA", "550 User unknown", "dead"),
     ],
 )
 def test_only_temporary_errors_are_retried(server, step, reply, status):
@@ -236,11 +252,11 @@ def test_a_delivery_deletes_no_other_content(server):
     assert ActiveJob.objects.get().payload == other.payload
 
 
-def test_a_refused_sender_is_not_retried(server):
+def test_a_refused_sender_is_not_tried_again_at_once(server):
     server.most = -1
     send()
 
-    assert (attempt(), len(server.connections)) == ("dead", 1)
+    assert (attempt(), len(server.connections)) == ("failed", 1)
 
 
 def test_async_code_can_send_and_leaves_no_connection_open(settings, on_signal):
@@ -270,7 +286,7 @@ def test_the_content_is_never_displayed(admin_client):
     assert f"/{job.id}/change/" in listed
     assert all("[redacted]" in page for page in others)
     for page in pages:
-        assert job.payload["content"][:20] not in page
+        assert stored_arguments(job)["content"][:20] not in page
 
 
 @pytest.mark.parametrize("option", [{"redact": "typo"}, {"redact": True}, {"large_payload": 1}])
@@ -286,7 +302,7 @@ def test_no_file_outlives_the_delivery(settings):
     settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs"}
     mail.send_mail("Hi", "\n".join(map(str, range(50_000))), None, [ANN])
 
-    assert len(ActiveJob.objects.get().payload["content"]) > 64 * 1024
+    assert len(ActiveJob.objects.get().payload["content"]["$encrypted"][1]) > 64 * 1024
 
 
 def declare_again():

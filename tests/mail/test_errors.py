@@ -20,8 +20,8 @@ def configure():
 @pytest.mark.parametrize(
     ("error_of", "temporary"),
     [
-        (lambda code: SMTPDataError(code, b"5.4.50 No"), set()),
-        (lambda code: SMTPSenderRefused(code, b"No", "ann"), set()),
+        (lambda code: SMTPDataError(code, b"5.6.50 No"), set()),
+        (lambda code: SMTPSenderRefused(code, b"5.3.4 No", "ann"), set()),
         (lambda code: SMTPRecipientsRefused({"ann": (550, b"No"), "bob": (code, b"No")}), {552}),
     ],
     ids=["data", "sender", "recipients"],
@@ -51,9 +51,11 @@ def test_only_the_http_codes_for_a_bad_message_are_permanent():
     ],
 )
 def test_an_smtp_reply_about_the_account_is_temporary_at_any_command(reply, is_final):
-    assert is_permanent(SMTPSenderRefused(554, reply, "ann")) == is_final
+    blames_message = reply.startswith(b"5.3.4")
+
+    assert is_permanent(SMTPSenderRefused(554, reply, "ann")) == blames_message
     assert is_permanent(SMTPRecipientsRefused({"ann": (554, reply)})) == is_final
-    assert is_permanent(SMTPDataError(554, reply)) == is_final
+    assert is_permanent(SMTPDataError(554, reply)) == blames_message
 
 
 def test_exchanges_daily_limit_is_temporary():

@@ -25,6 +25,7 @@ from django.core.mail.backends.base import BaseEmailBackend
 from django.utils.translation import gettext_lazy
 
 from django_pgjobs import operations
+from django_pgjobs.definitions.privacy.encryption import stored_arguments
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
@@ -407,7 +408,7 @@ class Encrypted(EmailMessage):
 
 def store_as_the_last_release():
     job = ActiveJob.objects.get()
-    head, _, mime = zlib.decompress(b64decode(job.payload["content"])).partition(b"\n")
+    head, _, mime = zlib.decompress(b64decode(stored_arguments(job)["content"])).partition(b"\n")
     old = json.dumps({name: json.loads(head)[name] for name in ("attributes", "recipients")})
     job.payload["content"] = b64encode(zlib.compress(old.encode() + b"\n" + mime)).decode()
     ActiveJob.objects.update(payload=job.payload)

@@ -19,7 +19,7 @@ from tests.monitoring.alerts.watching import alerts_within
 from tests.monitoring.backlogs import set_up_site
 
 TYPO = {ANN: "550 5.1.1 No such user"}
-SPAM = {"DATA": "554 5.7.1 Rejected as spam"}
+CORRUPT = {"DATA": "554 5.6.0 Corrupt message content"}
 
 
 def refuse(server, replies, *to):
@@ -52,7 +52,7 @@ def test_the_reply_to_a_recipient_decides_the_fingerprint(server, reply, stem):
     assert job.fingerprint.startswith(stem)
 
 
-@pytest.mark.parametrize("replies", [TYPO, {ANN: "550 5.2.2 Mailbox full"}, SPAM])
+@pytest.mark.parametrize("replies", [TYPO, {ANN: "550 5.2.2 Mailbox full"}, CORRUPT])
 def test_a_program_finds_every_refusal_by_one_error_class(server, replies):
     job = refuse(server, replies)
 
@@ -67,7 +67,7 @@ def test_a_typo_hides_no_other_refusal_of_the_same_message(server):
 
 @pytest.mark.parametrize(
     ("muted", "other", "error"),
-    [(TYPO, SPAM, "MessageRejected."), (SPAM, TYPO, "(unknown address)")],
+    [(TYPO, CORRUPT, "MessageRejected."), (CORRUPT, TYPO, "(unknown address)")],
 )
 def test_muting_one_never_hides_the_other(server, connection, muted, other, error):
     set_up_site(connection)
@@ -80,12 +80,12 @@ def test_muting_one_never_hides_the_other(server, connection, muted, other, erro
 
     (alert,) = alerts_within(60, connection)
     assert error in alert.text
-    assert ("mail provider" in alert.detail) == (other == SPAM)
+    assert ("mail provider" in alert.detail) == (other == CORRUPT)
 
 
 def test_mail_that_may_have_arrived_is_not_simply_to_be_retried(server, connection):
     set_up_site(connection)
-    refuse(server, SPAM)
+    refuse(server, CORRUPT)
     CompletedJob.objects.update(fingerprint=UNCONFIRMED_MAIL)
     JobAttempt.objects.update(fingerprint=UNCONFIRMED_MAIL)
 
@@ -95,7 +95,7 @@ def test_mail_that_may_have_arrived_is_not_simply_to_be_retried(server, connecti
     assert "refusing" not in alert.detail
 
 
-@pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SPAM, True)])
+@pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (CORRUPT, True)])
 def test_a_retry_is_advised_only_where_it_may_help(
     server, connection, admin_client, replies, may_help
 ):

@@ -20,20 +20,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.schema.job_meta import QUEUED_MAIL
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail import retried_jobs
-from tests.mail.sending import ANN, BOB, CAT, recipients, send
-
-
-def fail(context, times=1):
-    if context.claims <= times:
-        raise ConnectionError("The CRM is down.")
-
-
-def finish(job, pause=timedelta(hours=1)):
-    for _ in range(6):
-        run_jobs(raise_errors=False)
-        advance(pause)
-    assert not ActiveJob.objects.exists()
-    assert job.status == "completed"
+from tests.mail.sending import ANN, BOB, CAT, fail, finish, recipients, send, sends_and_fails
 
 
 @pytest.mark.parametrize("extra", [{}, {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}])
@@ -218,11 +205,6 @@ def test_mail_that_only_looks_like_a_repeat_is_sent(declare, server, handler, wa
     assert len(server.received) == wanted
 
 
-def sends_and_fails(context):
-    send()
-    fail(context)
-
-
 def test_an_atomic_job_sends_the_mail_of_its_last_attempt(declare, server):
     finish(declare(atomic=True)(sends_and_fails).enqueue())
 
@@ -282,11 +264,12 @@ def test_an_attempt_that_crashed_may_have_moved_on_so_the_next_starts_over(decla
     assert len(server.received) == 2
 
 
-def test_a_worker_without_a_secret_key_still_sends(declare, server, settings):
+def test_a_worker_with_only_an_encryption_key_sends_once(declare, server, settings):
     settings.SECRET_KEY = ""
+    settings.PGJOBS = settings.PGJOBS | {"ENCRYPTION_KEYS": [new_key()]}
     finish(declare(sends_and_fails).enqueue())
 
-    assert len(server.received) == 2
+    assert len(server.received) == 1
 
 
 def test_a_digest_depends_on_a_secret_and_has_no_number_to_erase(declare, server, settings):

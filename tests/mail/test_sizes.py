@@ -6,6 +6,7 @@ from email.mime.application import MIMEApplication
 
 import pytest
 from django.core.mail import EmailMessage, EmailMultiAlternatives
+from django.utils.functional import lazystr
 
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.mail import sizes
@@ -36,6 +37,16 @@ def test_content_that_compresses_well_is_limited_unless_the_setting_is_higher():
 
     assert (raised.value.size, raised.value.limit) == (50 * 2**20 + 1, 50 * 2**20)
     sizes.check_limits(message, raised.value.size)
+
+
+@pytest.mark.parametrize("kind", [bytearray, memoryview, lambda data: lazystr(data.decode())])
+def test_an_attachment_of_any_type_counts(monkeypatch, kind):
+    monkeypatch.setattr(sizes, "MAX_CONTENT_BYTES", 9)
+    message = EmailMessage(to=[ANN])
+    message.attachments = [("a", kind(bytes(10)), "a/b")]
+
+    with pytest.raises(PayloadTooLarge):
+        sizes.check_limits(message, 0)
 
 
 def test_every_kind_of_content_counts_in_bytes(monkeypatch):

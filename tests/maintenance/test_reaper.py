@@ -40,7 +40,7 @@ def test_a_job_whose_lease_has_expired_is_requeued(connection, reaper):
 
     assert report.touched == [job.id]
     job.refresh_from_db()
-    assert (job.status, job.fence_token, job.attempt) == (JobStatus.FAILED, None, 1)
+    assert (job.status, job.fence_token, job.attempt) == (JobStatus.PENDING, None, 1)
 
 
 def test_lost_attempts_are_counted(connection, reaper):
@@ -171,7 +171,7 @@ def test_a_job_is_not_blamed_for_a_worker_that_served_other_shards(connection, r
     reaper.run_once(connection, batch_size=10)
 
     job.refresh_from_db()
-    assert (job.status, job.attempt) == (JobStatus.FAILED, 0)
+    assert (job.status, job.attempt) == (JobStatus.PENDING, 0)
 
 
 @pytest.mark.parametrize("option", ["backoff_base", "backoff_cap"])

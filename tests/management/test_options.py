@@ -25,6 +25,7 @@ SAMPLES = [
     ("a=1", "b=2"),
     ("@daily", "@hourly"),
     ("UTC", "Europe/Berlin"),
+    ("cp1252", "utf-16"),
 ]
 
 

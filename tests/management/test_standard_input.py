@@ -34,7 +34,7 @@ def test_everyone_on_a_list_is_erased_and_other_lines_are_reported(pipe, capsys,
     collect.enqueue(to="bob@example.com")
     pipe(end.join(["\ufeffzoë@example.com", "", "eve@example.com", "bob@example.com"]), encoding)
 
-    assert answer("pgjobs_erase", "--text=-")["jobs"] == 2
+    assert answer("pgjobs_erase", "--text=-", f"--encoding={encoding}")["jobs"] == 2
 
     warning = capsys.readouterr().err
     assert warning.endswith(": 3.\n")
@@ -55,15 +55,18 @@ def test_arguments_may_follow_a_mark(pipe, text):
     [
         ("Renée Sørensen", "cp1252"),
         ("Renée Sørensen", "utf-16"),
+        ("Łukasz Żółć", "windows-1250"),
+        ("RENÉ’S", "cp1252"),
         ("°", "utf-8"),
         ("MüllerJosé", "utf-8"),
         ("Zoë charset=windows-1252", "utf-8"),
     ],
 )
-def test_the_encoding_comes_from_the_bytes_and_utf_8_is_preferred(pipe, value, encoding):
+def test_the_encoding_is_utf_8_unless_an_option_names_it(pipe, value, encoding):
     pipe(f"a=1\nname={value}", encoding)
+    options = [] if encoding == "utf-8" else [f"--encoding={encoding}"]
 
-    run("pgjobs_enqueue", collect.name, "-")
+    run("pgjobs_enqueue", collect.name, "-", *options)
 
     assert enqueued(collect) == [{"a": 1, "name": value}]
 
@@ -78,7 +81,9 @@ def test_the_encoding_comes_from_the_bytes_and_utf_8_is_preferred(pipe, value, e
         ('name="7"', "7"),
         ("name=#fff", "#fff"),
         ("name=${HOME}", "${HOME}"),
-        (r'name="${HOME} C:\new \"x\""', r'${HOME} C:\new "x"'),
+        (r'name="${HOME} \\host\new\"', "${HOME} \\\\host\\new\\"),
+        ('name="<a href="/sale">"', '<a href="/sale">'),
+        ("name='it''s'", "it''s"),
     ],
 )
 def test_quotes_and_comments_are_no_part_of_a_value(pipe, declare, line, value):
@@ -92,7 +97,18 @@ def test_quotes_and_comments_are_no_part_of_a_value(pipe, declare, line, value):
     assert enqueued(greet) == [{"name": value, "seats": 2}]
 
 
-@pytest.mark.parametrize("value", ["Order #12", " # None yet.", '"Order', '"Order" 12'])
+@pytest.mark.parametrize(
+    "value",
+    [
+        "Order #12",
+        " # None yet.",
+        '"Order',
+        '"Order" 12',
+        '"Order",',
+        '"Order"#1',
+        '"Order" # "a"',
+    ],
+)
 def test_an_ambiguous_line_is_refused_without_quoting_it(pipe, value):
     pipe(f"a=1\nnote={value}")
 
@@ -115,8 +131,14 @@ def test_a_confirmation_may_follow_a_mark(pipe):
 @pytest.mark.parametrize(
     ("text", "encoding", "message"),
     [
-        ("bob@x\nИван Петров", "cp1251", "UTF-8"),  # noqa: RUF001
-        ("bob@x", "utf-16-le", "UTF-8"),
+        ("bob@x\rŁukasz Żółć", "cp1250", "Line 2 .*--encoding"),
+        ("bob@x", "utf-16", "Line 1 .*--encoding"),
+        ("bob@x", "utf-16-le", "Line 1 has a NUL"),
+        ('bob@x\n"Ann Lee\nBob Roe\n', "ascii", "Line 2 has a quote"),
+        ('bob@x\n"Ann Lee\n"Bob Roe', "ascii", "Line 2 has a quote"),
+        ('bob@x\n"Ann Lee', "ascii", "Line 2 has a quote"),
+        ('"bob@x\nBristol"\n', "ascii", "cell on line 1"),
+        ("Lista klientów\n;\nbob@x\nŁukasz Żółć", "utf-8", "Line 1 is above an empty row"),
         ("bob@x\nx", "ascii", "Line 2"),
         ("\n", "ascii", "no text"),
     ],
@@ -129,3 +151,22 @@ def test_a_faulty_list_erases_nobody(pipe, text, encoding, message):
         run("pgjobs_erase", "--text=-")
 
     assert ActiveJob.objects.exists()
+
+
+@pytest.mark.parametrize("encoding", ["klingon", "base64", ""])
+def test_an_unknown_encoding_is_refused(encoding):
+    with pytest.raises(CommandError, match="--encoding"):
+        run("pgjobs_erase", "--text=-", f"--encoding={encoding}")
+
+
+@pytest.mark.parametrize("row", ["{}\r\n", ";{};\r\n", "\t{}\n"])
+def test_a_cell_with_line_breaks_is_one_text(pipe, row):
+    collect.enqueue(address="Ann Lee\nBristol")
+    collect.enqueue(address="Ann Lee\r\nBristol")
+    collect.enqueue(name="Bob Stone")
+    stranger = collect.enqueue(name="Cara Diaz", town="Bristol")
+    pipe("".join(map(row.format, ["Name", '"Ann Lee\nBristol"', "", '"Bob Stone\n"'])))
+
+    assert answer("pgjobs_erase", "--text=-")["jobs"] == 3
+
+    assert ActiveJob.objects.get().id == stranger.id

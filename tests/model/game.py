@@ -72,7 +72,7 @@ class Game:
     def enqueue_from(self, job, **request):
         """Have a running job enqueue a job with its own key."""
         own = self.model.jobs[job]
-        copied = ("kind", "account", "tenant", "idempotency_key")
+        copied = ("kind", "account", "tenant", "unique_key")
         request |= {option: getattr(own, option) for option in copied}
         declared, arguments = self._using(request)
         self._compare_handles(
@@ -155,6 +155,8 @@ class Game:
                 options[option] = self._handle(value)
             elif option in CALLBACKS.values():
                 options[option] = [self._handle(parent) for parent in value]
+        if "unique_key" in options and not hasattr(job.options, "unique_key"):
+            options["idempotency_key"] = options.pop("unique_key")
         return job.using(**options), arguments
 
     def _prepare(self, request):
@@ -216,7 +218,7 @@ class Game:
         self.model.finish(ended := self.model.jobs[job], ending)
         self.events[f"attempt {ending}"] += 1
         if any(other.predecessor == job for other in self.model.unfinished()):
-            key = "idempotency_key" if ended.idempotency_key else "unique_by"
+            key = "unique_key" if ended.unique_key else "unique_by"
             key = "unique_for" if ended.declared.unique_for else key
             self.events.update([f"restart with {key}, {ended.status}", f"restart, {ending}"])
         if ended.status == "completed" and (ended.is_asked_to_stop or ended.superseded_by):

@@ -241,7 +241,7 @@ class QueueMachine(RuleBasedStateMachine):
     def draw_request(self):
         request = {"kind": self.pick(self.kinds), "amount": next(self.names)}
         if request["kind"] == "plain" and self.chance(90, "restarts"):
-            request["idempotency_key"] = "a"
+            request["unique_key"] = "a"
         for option, feature, percent, values in [
             ("account", None, 20, [2]),
             ("max_attempts", None, 15, [1, 3]),
@@ -249,7 +249,7 @@ class QueueMachine(RuleBasedStateMachine):
             ("meta", None, 5, [{"source": request["amount"]}]),
             ("tenant", "tenants", 30, [7]),
             ("queue", "pauses", 30, ["other"]),
-            ("idempotency_key", "keys", 50, ["a", "a", "b"]),
+            ("unique_key", "keys", 50, ["a", "a", "b"]),
             ("group", "groups", 60, ["g", "g", "h"]),
             ("expires", "expiry", 40, [1, 2]),
             ("tags", "erasure", 30, [["ann"]]),
@@ -264,7 +264,7 @@ class QueueMachine(RuleBasedStateMachine):
             request["at"] = self.model.now + request.pop("delay")
         parents = self.draw_parents() if self.game.ids and waits else {}
         kind = KINDS[request["kind"]]
-        has_key = kind.unique_by or "idempotency_key" in request
+        has_key = kind.unique_by or "unique_key" in request
         if self.chance(50 if has_key and not kind.unique_for and not parents else 2, "replace"):
             request["replace"] = True
             if self.chance(3 if kind.debounce else 40):

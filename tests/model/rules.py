@@ -127,9 +127,7 @@ class Queue:
         if request.replace and (request.parents or declared.unique_for or not request.key):
             raise Refused("InvalidOption")
         if declared.debounce and (
-            request.if_started
-            or request.if_missing
-            or (request.parents and request.idempotency_key)
+            request.if_started or request.if_missing or (request.parents and request.unique_key)
         ):
             raise Refused("InvalidOption")
         wait = request.delay
@@ -144,8 +142,7 @@ class Queue:
             expires_at=request.expires and due_at + request.expires,
             position=self.last_position(),
             is_released=not request.parents,
-            shares_key=bool(request.parents)
-            and not (request.idempotency_key or request.is_throttled),
+            shares_key=bool(request.parents) and not (request.unique_key or request.is_throttled),
             conditions={(one, name) for one in CONDITIONS for name in getattr(request, one)},
         )
 
@@ -321,6 +318,11 @@ class Queue:
         is_due = not job.is_released and self.verdict(job) == "run"
         return is_due and job.predecessor in self.hooks
 
+    def awaits_hook_of_key(self, job):
+        """The hook of an earlier job with its key could otherwise undo a new job's work."""
+        is_new = not (job.has_run or job.is_redriven)
+        return is_new and job.key and any(self.jobs[name].key == job.key for name in self.hooks)
+
     def is_doomed(self, job):
         return self.verdict(job) in {"unmet", "unneeded", "done"}
 
@@ -408,7 +410,7 @@ class Queue:
             job
             for job in self.unfinished()
             if self.is_ready(job)
-            and not self.successor(job)
+            and not (self.successor(job) or self.awaits_hook_of_key(job))
             and not {job.queue, job.kind} & self.paused
             and (not job.declared.is_limited or self.has_permit(job))
             and (not job.group or self.is_next_in_group(job))

@@ -56,7 +56,7 @@ class Request:
     delay: int | None = None
     at: int | None = None
     expires: int | None = None
-    idempotency_key: str | None = None
+    unique_key: str | None = None
     replace: bool = False
     if_started: str | None = None
     if_missing: str | None = None
@@ -83,7 +83,7 @@ class Request:
         """Jobs with the same key are duplicates. It applies within one tenant and job name."""
         if self.declared.debounce and self.parents:
             return None
-        key = self.idempotency_key or (self.declared.unique_by and f"account={self.account}")
+        key = self.unique_key or (self.declared.unique_by and f"account={self.account}")
         return key and (self.tenant, self.kind, key)
 
     @property

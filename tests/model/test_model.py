@@ -49,7 +49,7 @@ def test_restarts_agree_with_the_model():
     report = run_driver(seed=SEED, games=[*range(31, 41), *range(131, 141)])
 
     assert [describe(case) for case in report["cases"]] == []
-    keys = ("unique_by", "unique_for", "idempotency_key")
+    keys = ("unique_by", "unique_for", "unique_key")
     assert set(report["events"]) >= {f"restart with {key}, cancelled" for key in keys}
 
 
@@ -59,6 +59,8 @@ def test_rare_games_agree_too():
     assert run_driver(seed=4, games=[46, 72])["cases"] == []
     # The successor of a job that runs under a former name is erased.
     assert run_driver(seed=1, games=[398])["cases"] == []
+    # Two workers prepare one statement, and a job with a dependent fails after its expiry.
+    assert run_driver(seed=79, games=[1, 89])["cases"] == []
 
 
 @pytest.mark.exhaustive

@@ -130,7 +130,7 @@ class UpdatedQueue(Queue):
     def enqueue_from(self, job, request):
         """A running job enqueues other arguments. It isn't its own duplicate."""
         # With an explicit key, the new job may be shared with other people's jobs.
-        if not job.idempotency_key:
+        if not job.unique_key:
             request = replace(request, tags=job.tags)
         has_next_runs = not job.declared.unique_for
         has_own_key = job.key and job.key == self.draft(request).key

@@ -118,6 +118,7 @@ class Night:
             "confirm cancel batch": f"jobbatch/cancel/?id={batch}",
             "confirm cancel by name": f"activejob/cancel/?job={JOBS['email']}",
             "confirm reschedule": f"activejob/reschedule/?id={pending}",
+            "confirm replay": "activejob/replay/?status=retryable",
             "confirm move": "activejob/move/?status=pending&queue=email",
             "confirm enqueue": "activejob/enqueue/?job=tests.noop",
             "confirm pause name": f"activejob/pause-job/?job={JOBS['default']}",

@@ -57,11 +57,11 @@ def redrive_from_step(actor):
     steps.redrive_from_step(actor, job.pk, "pay")
 
 
-def replay_workflow(actor):
+def replay_workflows(actor):
     """Act on a job that is suspended at a wait."""
     job = factories.waiting_job(JobStatus.RETRYABLE, due_in=timedelta(days=1), claims=1)
     rows.add_step(job.pk)
-    rescheduling.replay_workflow(actor, job.pk)
+    rescheduling.replay_workflows(actor, [job.pk])
 
 
 def running_batch():
@@ -96,7 +96,7 @@ ACTS = {
         and erasure.erase(who, erasure.Person(tag="anna"))
     ),
     "reschedule": lambda who: rescheduling.reschedule(who, [factories.pending_job().pk]),
-    "replay_workflow": replay_workflow,
+    "replay_workflows": replay_workflows,
     "prioritize": lambda who: priorities.prioritize(who, [factories.pending_job().pk], 5),
     "clone": lambda who: cloning.clone(who, factories.dead_job(payload={}).pk),
     "enqueue_job": lambda who: enqueueing.enqueue_job(who, "tests.noop", {}),
@@ -111,6 +111,10 @@ ACTS = {
     "ask": lambda who: bulk.ask(who, "cancel", ANY, total=1),
     "stop": lambda who: bulk.stop(who, bulk.ask(None, "cancel", ANY, total=1).pk),
     "pause": lambda who: actions.pause(who, "email"),
+    "change_job_pause": lambda who: (
+        actions.pause_job(None, "tests.later")
+        and queues.change_job_pause(who, "tests.later", until=None)
+    ),
     "change_pause": lambda who: (
         factories.PausedQueueFactory(queue_name="later")
         and queues.change_pause(who, "later", until=None)

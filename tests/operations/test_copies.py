@@ -89,7 +89,7 @@ def test_a_later_cancellation_still_runs_its_hook(db, charge, ran):
     assert ran == ["apologize 1"]
 
 
-@pytest.mark.parametrize("options", [{"group": "ann"}, {"idempotency_key": "ann"}])
+@pytest.mark.parametrize("options", [{"group": "ann"}, {"unique_key": "ann"}])
 def test_a_copied_job_does_not_block_a_new_one(db, charge, ran, options):
     charge.using(**options).enqueue(1)
     adopt()

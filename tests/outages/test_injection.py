@@ -19,6 +19,7 @@ def play(options):
     return done.stdout
 
 
+@pytest.mark.slow
 def test_the_failure_of_a_once_only_job_outlasts_each_kind_of_outage():
     output = play("--part once --statement end_attempts --when before")
 

@@ -49,7 +49,7 @@ class BadSetup(Webhooks):
 @pytest.fixture
 def customers(configure, settings):
     def customers(**options):
-        configure(**options)
+        configure(**{"FOR_CUSTOMERS": True} | options)
         settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_MAX_EVENT_AGE": "3 days"}
 
     return customers
@@ -58,9 +58,9 @@ def customers(configure, settings):
 @pytest.mark.parametrize(
     ("site", "target", "is_reported"),
     [
-        ({}, {}, False),
-        ({"WEBHOOK_MAX_EVENT_AGE": None}, {}, False),
-        ({"WEBHOOK_MAX_EVENT_AGE": "1h"}, {}, False),
+        ({}, {}, True),
+        ({"WEBHOOK_MAX_EVENT_AGE": None}, {}, True),
+        ({"WEBHOOK_MAX_EVENT_AGE": "1h"}, {}, True),
         ({}, {"FOR_CUSTOMERS": "false"}, True),
         ({}, {"FOR_CUSTOMERS": True}, False),
     ],

@@ -25,7 +25,7 @@ class Buggy(Webhooks):
     def secrets_of(self, event):
         if event.address.endswith("?bug"):
             raise AttributeError("typo")
-        return []
+        return ["whsec_" + "A" * 32]
 
 
 @pytest.fixture(autouse=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from copy import deepcopy
 from dataclasses import asdict
 from datetime import timedelta
+from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
@@ -100,7 +101,7 @@ def test_a_retry_that_is_claimed_just_too_late_is_still_sent(settings, monkeypat
     publish("placed", "refuse", to="customers")
     wait("1s")
     # Maintenance hasn't looked yet.
-    monkeypatch.setattr(Expirer, "run_once", lambda *args, **kwargs: None)
+    monkeypatch.setattr(Expirer, "run_once", lambda *args, **kwargs: SimpleNamespace(touched=[]))
 
     wait("2h")
 
@@ -187,7 +188,7 @@ def test_an_event_knows_its_tenant_but_does_not_send_it(settings):
 @pytest.mark.parametrize("is_own", [False, True])
 def test_only_the_sites_own_receiver_is_a_problem(configure, receiver, *, status, kinds, is_own):
     url, attempts = receiver.url(status), 1 if Kind.DEAD_JOBS in kinds else 100
-    configure(MAX_ATTEMPTS=attempts, ADDRESS=url if is_own else "https://own.invalid/")
+    configure(MAX_ATTEMPTS=attempts, **{} if is_own else {"FOR_CUSTOMERS": True})
     send(url, 6, tenant=7)
     send(url, 2, tenant=7, key="a")
 

@@ -21,7 +21,7 @@ from tests.shards.conftest import alias_for
 
 from .brokers import BROKERS, LONG_RUN
 
-pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 EVENTS = LONG_RUN or 600
 KEYS = 50 if LONG_RUN else 15

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.models import ActiveJob, Breaker
 from django_pgjobs.worker.finish import outcome_counter
 from tests.outbox.webhooks import configure, deliver, problems, receiver, start_receiver, wait
@@ -97,6 +98,8 @@ def test_a_url_cannot_be_read_or_guessed_from_its_breakers_name(receiver, settin
 
 
 def test_blocked_events_are_delivered_after_the_secret_key_changes(receiver, settings):
+    # The tokens in the URLs are encrypted.
+    settings.PGJOBS = settings.PGJOBS | {"ENCRYPTION_KEYS": [new_key()]}
     receiver.outage = "403"
     addresses = urls(receiver, 200, 1) * 5
     events = deliver(*addresses) + deliver(*addresses)

@@ -12,6 +12,7 @@ from django.views.decorators.csrf import csrf_exempt
 
 from django_pgjobs import Batch, enqueue_batch, get_job, get_jobs
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app.jobs import noop
 from tests.app.tasks import echo
 
@@ -19,14 +20,14 @@ TAGS = Template("{% load pgjobs %}{% job_progress job %}{% if id %}{% job_output
 ENQUEUES = {
     "handle": noop.enqueue,
     "id": lambda: noop.enqueue().id,
-    "duplicate": lambda: noop.using(idempotency_key="one").enqueue(),
+    "duplicate": lambda: noop.using(unique_key="one").enqueue(),
     "batch": lambda: enqueue_batch([noop.prepare()]),
     "finished": lambda: (noop.enqueue().id, run_jobs())[0],
 }
 IS_UNFINISHED = {
     "job": lambda pk: not get_job(pk).is_finished,
-    "jobs": lambda pk: not get_jobs([pk])[pk].is_finished,
-    "task": lambda pk: not echo.get_result(str(pk)).is_finished,
+    "jobs": lambda pk: not get_jobs([pk])[int(pk)].is_finished,
+    "task": lambda pk: not echo.get_result(pk).is_finished,
     "batch": lambda pk: Batch(pk).progress().unfinished,
 }
 
@@ -59,7 +60,9 @@ def finish_after_reading(request, kind, pk):
     """Let the work finish between the view's read and the tag's."""
     heading = "<h1>Please wait</h1>" if IS_UNFINISHED[kind](pk) else "<h1>The result</h1>"
     run_jobs()
-    return HttpResponse(heading + show(request, Batch(pk) if kind == "batch" else pk).text)
+    return HttpResponse(
+        heading + show(request, Batch(pk) if kind == "batch" else parse_id(pk)).text
+    )
 
 
 def record_visit(request, job):
@@ -76,7 +79,7 @@ def show_both(request, job):
 
 
 async def enqueue_in_subtask(request):
-    (job,) = await asyncio.gather(noop.using(idempotency_key="one").aenqueue())
+    (job,) = await asyncio.gather(noop.using(unique_key="one").aenqueue())
     await job.arefresh()
     return show(request, job)
 
@@ -93,7 +96,7 @@ urlpatterns = [
     path("enqueue/<way>", enqueue),
     path("visit/<int:job>", csrf_exempt(record_visit)),
     path("both/<int:job>", show_both),
-    path("race/<kind>/<int:pk>", finish_after_reading),
+    path("race/<kind>/<pk>", finish_after_reading),
     path("subtask", enqueue_in_subtask),
     path("status/<int:job>", csrf_exempt(show)),
     path("cached/<int:job>", cache_page(600)(show)),

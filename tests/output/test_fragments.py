@@ -51,7 +51,7 @@ def test_a_request_that_enqueued_is_never_repeated(client, way):
 
 @pytest.mark.urls("tests.output.repeats")
 def test_an_enqueue_in_a_subtask_of_an_async_view_counts(client, async_client):
-    noop.using(idempotency_key="one").enqueue()
+    noop.using(unique_key="one").enqueue()
 
     for get in (client.get, async_to_sync(async_client.get)):
         assert reloads(get("/subtask")) == (False, False)

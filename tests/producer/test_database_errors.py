@@ -14,7 +14,7 @@ from tests.app.jobs import noop
 from tests.app.tasks import echo
 from tests.producer.database_errors import execute, request
 
-grouped, keyed = noop.using(group="g"), noop.using(idempotency_key="k")
+grouped, keyed = noop.using(group="g"), noop.using(unique_key="k")
 handle = EnqueuedJob(1, noop.name, created=False)
 
 WITH_SAVEPOINT = {

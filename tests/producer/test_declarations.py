@@ -9,6 +9,7 @@ import pytest
 from django.contrib.auth import get_user_model
 from django.core.management import call_command
 from django.core.management.sql import emit_post_migrate_signal
+from django.core.serializers import deserialize, serialize
 from django.db import DataError, connection, transaction
 from django.test import Client
 from django.urls import reverse
@@ -16,6 +17,7 @@ from django.urls import reverse
 from django_pgjobs import enqueue, job, operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models.internal import JobDeclaration
 from django_pgjobs.store.enqueue import Declaration, store_declarations
 from django_pgjobs.testing import advance, run_jobs
 from tests.store.rows import select
@@ -217,6 +219,14 @@ class TestTenantBy:
 
         assert not ActiveJob.objects.exists()
 
+    def test_loaddata_keeps_the_argument(self):
+        store_declarations(connection, [Declaration("other", tenant_by="order")])
+
+        for loaded in deserialize("json", serialize("json", JobDeclaration.objects.all())):
+            loaded.save()
+
+        assert ActiveJob.objects.get(pk=by_sql(name="other")).tenant_id == 7
+
     def test_the_latest_declaration_applies(self):
         def tenant_after_storing(**options):
             store_declarations(connection, [Declaration("other", **options)])
@@ -249,7 +259,7 @@ def test_a_role_needs_no_new_grant(may_read):
 
 
 def test_a_role_with_column_grants_enqueues_and_takes_an_expired_key():
-    expired = job(name="pay")(succeed).using(idempotency_key="k", expires=60).enqueue(order=7)
+    expired = job(name="pay")(succeed).using(unique_key="k", expires=60).enqueue(order=7)
     advance("1h")
     role = f"{connection.settings_dict['NAME']}_columns"
     with connection.cursor() as cursor:

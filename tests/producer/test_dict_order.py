@@ -6,7 +6,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from django_pgjobs import enqueue_many, schedule
+from django_pgjobs import JobContext, Snooze, enqueue_many, operations, schedule
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
@@ -188,3 +188,48 @@ def test_a_declared_schedule_keeps_the_order_for_each_tenant(make, settings, enc
     advance("1d", schedules=[look])
 
     assert repr(enqueued(look)) == repr([ARGUMENTS, other])
+
+
+@pytest.mark.parametrize(
+    "names", [("people", "by", "total"), ("by",), ("total", "by"), ("total",)]
+)
+def test_a_hook_gets_the_order_of_the_arguments_that_it_takes(declare, names):
+    seen = {}
+    source = f"def undo({', '.join(names)}): seen.update(locals())"
+    exec(source, scope := {"seen": seen, "__name__": __name__})  # noqa: S102
+
+    @declare(max_attempts=1, on_failure=declare(name="tests.undo")(scope["undo"]))
+    def fail(people, by, total):
+        raise ValueError
+
+    fail.enqueue(**ARGUMENTS)
+    run_jobs(raise_errors=False)
+
+    assert [repr(seen[name]) for name in names] == [repr(ARGUMENTS[name]) for name in names]
+
+
+def test_a_cursor_keeps_its_order(declare, seen):
+    @declare
+    def export(context: JobContext):
+        seen.append(repr(context.cursor))
+        context.save_cursor([PERSON, AS_IN_JSONB, None][context.claims - 1])
+        raise Snooze(1)
+
+    export.enqueue()
+    for _ in range(3):
+        run_jobs()
+        advance(2)
+
+    assert seen == ["None", repr(PERSON), repr(AS_IN_JSONB)]
+
+
+def test_a_stored_schedule_keeps_its_latest_order(make, seen):
+    look = make()
+    for person in (PERSON, REVERSED, AS_IN_JSONB):
+        row = operations.put_schedule(
+            look, name="daily", cron="0 3 * * *", arguments={"by": person}
+        )
+        run_schedule(None, row.pk)
+        run_jobs()
+
+    assert seen == [repr({"by": person}) for person in (PERSON, REVERSED, AS_IN_JSONB)]

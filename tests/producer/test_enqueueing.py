@@ -160,7 +160,7 @@ def test_a_view_in_a_transaction_enqueues_if_it_succeeds(observer, atomic_client
 
 # Idempotency keys
 
-keyed = noop.using(idempotency_key="k")
+keyed = noop.using(unique_key="k")
 
 
 def test_a_taken_key_returns_the_job_that_holds_it(tables):
@@ -186,9 +186,9 @@ def test_a_key_taken_in_the_same_transaction_returns_that_job(tables):
 @pytest.mark.parametrize(
     "other",
     [
-        noop.using(idempotency_key="K"),
-        noop.using(idempotency_key="k", tenant=1),
-        collect.using(idempotency_key="k"),
+        noop.using(unique_key="K"),
+        noop.using(unique_key="k", tenant=1),
+        collect.using(unique_key="k"),
         noop,
     ],
     ids=["key", "tenant", "job", "none"],
@@ -318,7 +318,7 @@ def test_two_bulk_inserts_with_keys_in_different_orders_do_not_deadlock(
     keys = [f"key {number}" for number in range(200)]
 
     def enqueue_all(ordered):
-        prepared = [noop.using(idempotency_key=key).prepare() for key in ordered]
+        prepared = [noop.using(unique_key=key).prepare() for key in ordered]
         barrier.wait(TIMEOUT)
         return enqueue_many(prepared)
 
@@ -336,7 +336,7 @@ def test_jobs_of_several_statements_are_claimed_in_the_order_given(tables, monke
     monkeypatch.setattr(key_order, "MAX_JOBS_PER_INSERT", 3)
     keys = ["d", "b", None, "ä", "a", None, "d", "B", "e"]
 
-    enqueued = enqueue_many(noop.using(idempotency_key=key).prepare() for key in keys)
+    enqueued = enqueue_many(noop.using(unique_key=key).prepare() for key in keys)
 
     ids = [job.id for job in enqueued]
     assert ids[6] == ids[0]
@@ -354,7 +354,7 @@ def test_a_caller_with_a_snapshot_enqueues(tables):
     with transaction.atomic():
         use_one_snapshot()
         again = keyed.enqueue()
-        other = noop.using(idempotency_key="other").enqueue()
+        other = noop.using(unique_key="other").enqueue()
         bulk = enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
 
     assert (again.created, other.created, len(bulk)) == (False, True, MIN_JOBS_FOR_COPY)
@@ -420,9 +420,7 @@ def test_one_prepared_job_may_be_enqueued_again(db):
 
 
 def test_a_bulk_insert_of_1000_with_500_duplicates_makes_500_jobs(tables):
-    jobs = [
-        echo.using(idempotency_key=f"key {number % 500}").prepare(number) for number in range(1000)
-    ]
+    jobs = [echo.using(unique_key=f"key {number % 500}").prepare(number) for number in range(1000)]
 
     enqueued = enqueue_many(jobs)
 
@@ -434,11 +432,11 @@ def test_a_bulk_insert_of_1000_with_500_duplicates_makes_500_jobs(tables):
 
 
 def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(db):
-    holder = noop.using(idempotency_key="taken").enqueue()
+    holder = noop.using(unique_key="taken").enqueue()
     plain, free, taken = (
         noop,
-        noop.using(idempotency_key="free"),
-        noop.using(idempotency_key="taken"),
+        noop.using(unique_key="free"),
+        noop.using(unique_key="taken"),
     )
 
     enqueued = enqueue_many(
@@ -454,7 +452,7 @@ def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(db):
 def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(db):
     keys = ["b", "c", "a", None, "0"]
 
-    enqueued = enqueue_many([noop.using(idempotency_key=key).prepare() for key in keys])
+    enqueued = enqueue_many([noop.using(unique_key=key).prepare() for key in keys])
 
     assert [job.id for job in enqueued] == ids_in_order()
 
@@ -544,7 +542,7 @@ def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, monke
 def test_100000_jobs_are_enqueued_at_once(tables, is_keyed):
     jobs = prepared(range(100_000))
     if is_keyed:
-        jobs[50_000] = echo.using(idempotency_key="k").prepare(50_000)
+        jobs[50_000] = echo.using(unique_key="k").prepare(50_000)
 
     enqueued = enqueue_many(jobs)
 
@@ -585,7 +583,7 @@ MISTAKES = {
     "queue with nul": (InvalidOption, lambda: noop.using(queue="\x00").enqueue()),
     "delay": (InvalidOption, lambda: noop.using(delay=timedelta.max).enqueue()),
     "instant": (InvalidOption, lambda: noop.using(at=datetime.max).enqueue()),
-    "key": (InvalidOption, lambda: noop.using(idempotency_key="k\x00").enqueue()),
+    "key": (InvalidOption, lambda: noop.using(unique_key="k\x00").enqueue()),
     "tag": (InvalidOption, lambda: noop.using(tags=["\ud800"]).enqueue()),
     "tenant": (InvalidOption, lambda: noop.using(tenant=2**63).enqueue()),
     "name": (EnqueueError, lambda: enqueue("tests.unknown")),
@@ -613,7 +611,7 @@ LONGEST = {
     "late and idle": lambda: noop.using(priority=-32_767, at=LATE, tenant=1 - 2**63).enqueue(),
     "delay": lambda: noop.using(delay=CENTURY, expires=CENTURY, tenant=2**63 - 1).enqueue(),
     "queue": lambda: noop.using(queue="q" * 63).enqueue(),
-    "key": lambda: noop.using(idempotency_key="k" * 255).enqueue(),
+    "key": lambda: noop.using(unique_key="k" * 255).enqueue(),
     "tags": lambda: noop.using(tags=["t" * 255] * 100).enqueue(),
     "payload": lambda: echo.enqueue("x" * (65_536 - len('{"value":""}'))),
 }

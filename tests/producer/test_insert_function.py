@@ -38,7 +38,7 @@ def query(sql):
 def test_only_the_call_is_planned_again(production_lookups):
     def enqueue(key):
         awake.forget()
-        noop.using(group="g", idempotency_key=key).enqueue()
+        noop.using(group="g", unique_key=key).enqueue()
 
     def note(notice):
         plans.extend(re.findall(r"\{PLANNEDSTMT", notice.message_detail or ""))
@@ -62,11 +62,11 @@ def test_plans_from_small_tables_do_not_scan_large_ones(tables):
     )
     query("VACUUM ANALYZE jobs_active, job_places")
     with transaction.atomic():
-        noop.using(group="g", idempotency_key="first").enqueue()
+        noop.using(group="g", unique_key="first").enqueue()
         enqueue_many([noop.using(group="g").prepare()] * 200)
         before = query(scans)
 
-        noop.using(group="g", idempotency_key="second").enqueue()
+        noop.using(group="g", unique_key="second").enqueue()
 
         assert query(scans) == before
 
@@ -78,7 +78,7 @@ def test_the_callers_settings_are_unchanged():
 
 
 def check_grouped_enqueue():
-    request = noop.using(group="g", idempotency_key="k", tenant=7)
+    request = noop.using(group="g", unique_key="k", tenant=7)
     first, second = request.enqueue(), request.enqueue()
 
     assert (first.created, second.created, second.id) == (True, False, first.id)

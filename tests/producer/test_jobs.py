@@ -200,7 +200,7 @@ def test_undeclared_options_default_to_the_settings(settings):
 @pytest.mark.django_db
 def test_enqueue_options_override_the_declaration():
     jobs.send.using(queue="slow", priority=0, max_attempts=1, tenant=12).using(
-        tags=["welcome"], idempotency_key="k"
+        tags=["welcome"], unique_key="k"
     ).enqueue("ada@example.org")
 
     row = ActiveJob.objects.get()

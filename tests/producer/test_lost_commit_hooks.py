@@ -81,7 +81,7 @@ def test_a_job_runs(note, done, call):
     ("declared", "options", "expected"),
     [
         pytest.param({"unique_by": []}, {}, [1], id="unique"),
-        pytest.param({}, {"idempotency_key": "a"}, [1], id="idempotency key"),
+        pytest.param({}, {"unique_key": "a"}, [1], id="idempotency key"),
         pytest.param({"unique_by": [], "unique_for": 60}, {}, [1], id="throttled"),
         pytest.param({"unique_by": [], "debounce": 60}, {}, [2], id="debounced"),
         pytest.param({"unique_by": []}, {"replace": True}, [2], id="replaced"),
@@ -229,7 +229,7 @@ class TestInPlaceOfAHook:
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize("language", ["Python", "SQL"])
 def test_a_duplicate_of_a_replacement_does_not_run(connection, note, done, language, is_running):
-    job = note().using(idempotency_key="a")
+    job = note().using(unique_key="a")
     job.enqueue(1)
     running = start(connection)
     with losing_hooks():

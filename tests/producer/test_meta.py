@@ -236,7 +236,7 @@ def test_inherited_tags_never_exceed_the_limit(declare):
 def test_a_child_with_an_idempotency_key_keeps_all_inherited_tags_apart(declare):
     @declare
     def parent():
-        return noop.using(idempotency_key="k").prepare().row.meta
+        return noop.using(unique_key="k").prepare().row.meta
 
     pending_job(job_name=parent.name, meta={"tags": ["a", "b"], "parent_tags": ["b", "c"]})
     (run,) = run_jobs()
@@ -265,7 +265,7 @@ def test_a_child_is_linked_to_the_nearest_workflows_and_both_ends_of_its_ancestr
 def test_find_uses_the_current_tenant_unless_one_is_given(settings):
     settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current_tenant"}
     settings.TENANT = Group(pk=7)
-    keyed = noop.using(idempotency_key="k")
+    keyed = noop.using(unique_key="k")
 
     assert keyed.using(tenant=7).enqueue().id == keyed.find().id
     assert keyed.using(tenant=0).find() is None

@@ -42,7 +42,7 @@ OPTIONS = {
     "group": ("line", lambda row, value: row.group_key == value),
     "tags": (["tag"], lambda row, value: (row.meta or {}).get("tags") == value),
     "meta": ({"a": 1}, lambda row, value: (row.meta or {}).get("data") == value),
-    "idempotency_key": (
+    "unique_key": (
         "key",
         lambda row, value: row.idempotency_key == value or "key_gate" in (row.meta or {}),
     ),
@@ -67,7 +67,8 @@ WAYS = {
 
 
 def test_the_table_has_every_option():
-    assert OPTIONS.keys() == EnqueueValues.__optional_keys__
+    # An idempotency key is the unique key of a job with unique_for.
+    assert {*OPTIONS, "idempotency_key"} == EnqueueValues.__optional_keys__
 
 
 @pytest.mark.parametrize(
@@ -97,7 +98,7 @@ def test_no_option_is_dropped_in_silence(declare, caplog, *, way, declared, comm
         # Each value of this one is reported only once.
         values["max_attempts"] = next(ATTEMPTS)
         options = common | {name: values[name] for name in pair}
-        key = {name: values[name] for name in pair if name in {"tenant", "idempotency_key"}}
+        key = {name: values[name] for name in pair if name in {"tenant", "unique_key"}}
         caplog.clear()
         with transaction.atomic():
             with suppress(InvalidOption, EnqueueError):
@@ -120,7 +121,7 @@ def test_repeating_a_jobs_options_is_not_reported(caplog):
         name: OPTIONS[name][0] for name in ("queue", "priority", "at", "expires", "tags", "meta")
     }
     for _ in range(2):
-        noop.using(idempotency_key="key", replace=True, **options).enqueue()
+        noop.using(unique_key="key", replace=True, **options).enqueue()
 
     assert caplog.messages == []
 
@@ -132,14 +133,14 @@ def test_a_duplicate_with_another_option_is_reported_once(declare, caplog, name,
     def work() -> None: ...
 
     def enqueue(key):
-        request = work.using(idempotency_key=key, **{name: OPTIONS[name][0]})
+        request = work.using(unique_key=key, **{name: OPTIONS[name][0]})
         return enqueue_many([request.prepare()]) if is_bulk else request.enqueue()
 
     enqueue("same")
     enqueue("same")
     assert caplog.messages == []
 
-    work.using(idempotency_key="other").enqueue()
+    work.using(unique_key="other").enqueue()
     enqueue("other")
     enqueue("other")
     assert [one.args[:2] for one in caplog.records] == [(work.name, name)]
@@ -160,9 +161,9 @@ def test_a_duplicate_with_another_option_is_reported_once(declare, caplog, name,
     ids=str,
 )
 def test_a_replace_reports_only_the_values_that_the_job_lacks(caplog, old, new, reported):
-    noop.using(idempotency_key="key", **old).enqueue()
+    noop.using(unique_key="key", **old).enqueue()
 
-    noop.using(idempotency_key="key", replace=True, **new).enqueue()
+    noop.using(unique_key="key", replace=True, **new).enqueue()
 
     assert [one.args[1] for one in caplog.records] == reported
 

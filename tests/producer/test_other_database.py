@@ -59,7 +59,7 @@ def test_a_transaction_elsewhere_is_not_opened_there(jobs_alias, put):
 
 
 def test_a_taken_key_is_found_there(jobs_alias):
-    keyed = noop.using(idempotency_key="k")
+    keyed = noop.using(unique_key="k")
     first = keyed.enqueue()
 
     with transaction.atomic(using=jobs_alias):

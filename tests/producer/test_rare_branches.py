@@ -147,7 +147,7 @@ def test_a_throttled_duplicate_spares_a_child_with_a_former_name(declare):
 
     child = pending_job(job_name="tests.nudge", idempotency_key="k", meta={"workflows": ["1"]})
 
-    duplicate = remind.using(idempotency_key="k").enqueue()
+    duplicate = remind.using(unique_key="k").enqueue()
     request_cancellation(django_connection, [1], token="t", tenants=None)
 
     assert duplicate.id == child.id

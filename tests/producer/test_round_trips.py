@@ -16,7 +16,7 @@ pytestmark = pytest.mark.usefixtures("tables", "production_lookups")
 
 
 @pytest.mark.parametrize(
-    "options", [{}, {"priority": 1}, {"group": "g"}, {"group": "g", "idempotency_key": "k"}]
+    "options", [{}, {"priority": 1}, {"group": "g"}, {"group": "g", "unique_key": "k"}]
 )
 def test_a_single_job_takes_one(options):
     assert count_round_trips(noop.using(**options).enqueue) == 1

@@ -23,6 +23,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.cloning import clone
 from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.utils.parsing import parse_id
 from tests.app.jobs import noop
 from tests.app.tasks import task
 
@@ -136,7 +137,7 @@ def test_a_tasks_return_value_stays_safe_and_is_stored_plain(request, is_encrypt
     assert types_in(render.get_result(alone.id).return_value) == types_in(SAFE)
     read = render.get_result(nested.id).return_value
     assert types_in([read["longest"], read["z"]]) == types_in([SAFE, [PLAIN, "\x00", SAFE]])
-    assert is_encrypted or CompletedJob.objects.get(pk=alone.id).result == PLAIN
+    assert is_encrypted or CompletedJob.objects.get(pk=parse_id(alone)).result == PLAIN
 
 
 @task
@@ -293,7 +294,7 @@ def test_a_renamed_job_keeps_its_safe_text(declare, notify, seen):
 @pytest.mark.parametrize(("first", "later"), [(SAFE, PLAIN), (PLAIN, SAFE)], ids=["plain", "safe"])
 @pytest.mark.parametrize("is_bulk", [False, True])
 def test_replaced_arguments_are_as_safe_as_the_later_ones(notify, seen, first, later, is_bulk):
-    keyed = notify.using(idempotency_key="notice", replace=True)
+    keyed = notify.using(unique_key="notice", replace=True)
 
     if is_bulk:
         enqueue_many([keyed.prepare(first), keyed.prepare(later)])

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from datetime import UTC
+from datetime import UTC, datetime
 from functools import partial
+from importlib import import_module
+from zoneinfo import ZoneInfoNotFoundError
 
 import pytest
+from dateutil import tz
 from django.utils import timezone, translation
 
 from django_pgjobs import enqueue_many, get_job
@@ -51,6 +54,36 @@ def test_each_job_runs_in_the_zone_of_its_enqueue(declare, handler):
     handles = [enqueue_in(zone, job) for zone in (TOKYO, None, UTC)]
 
     assert results(*handles) == [TOKYO, SITE, "UTC"]
+
+
+def read_local_times():
+    instants = (datetime(2027, month, 1, tzinfo=UTC) for month in (1, 7))
+    return [f"{timezone.localtime(instant):%H:%M}" for instant in instants]
+
+
+@pytest.mark.parametrize(
+    ("find_zone", "times"),
+    [
+        (lambda: import_module("pytz").timezone("Europe/Paris"), ["01:00", "02:00"]),
+        (lambda: import_module("pytz").FixedOffset(330), ["05:30", "05:30"]),
+        (lambda: tz.gettz("Europe/Paris"), ["01:00", "02:00"]),
+        (lambda: tz.tzoffset(None, -3600), ["23:00", "23:00"]),
+        (tz.tzutc, ["00:00", "00:00"]),
+    ],
+)
+def test_a_zone_of_another_library_reaches_the_job(declare, find_zone, times):
+    assert results(enqueue_in(find_zone(), declare(read_local_times))) == [times]
+
+
+def test_a_zone_that_the_worker_lacks_fails_only_a_job_that_uses_it(declare):
+    handles = [declare(handler).enqueue() for handler in (read_zone, read_local_times)]
+    ActiveJob.objects.update(meta={"active_zone": "Mars/Olympus"})
+
+    unaffected, affected = run_jobs(raise_errors=False)
+
+    assert (unaffected.job.id, unaffected.result) == (handles[0].id, "Mars/Olympus")
+    assert affected.job.status == "failed"
+    assert isinstance(affected.error, ZoneInfoNotFoundError)
 
 
 def test_the_default_zone_is_not_stored():

@@ -110,7 +110,7 @@ def test_an_enqueue_that_notifies_is_one_query_too(listen, django_assert_num_que
     assert list(ActiveJob.objects.values_list("id", flat=True)) == [first.id]
 
 
-@pytest.mark.parametrize("options", [{}, {"idempotency_key": "k"}, {"priority": 5}], ids=str)
+@pytest.mark.parametrize("options", [{}, {"unique_key": "k"}, {"priority": 5}], ids=str)
 def test_it_is_one_query_in_a_transaction_too(listen, django_assert_num_queries, options):
     heard = listen("a")
 
@@ -324,11 +324,11 @@ def test_a_job_that_is_due_before_the_next_poll_wakes_a_worker(listen):
 
 
 def test_a_key_that_is_taken_wakes_nobody(listen):
-    noop.using(idempotency_key="k").enqueue()
+    noop.using(unique_key="k").enqueue()
     awake.forget()
     heard = listen("a")
 
-    noop.using(idempotency_key="k").enqueue()
+    noop.using(unique_key="k").enqueue()
 
     assert heard() == []
 
@@ -382,7 +382,7 @@ def test_new_replaced_and_unblocked_jobs_wake_a_worker_if_workers_listen(
 ):
     settings.PGJOBS = {"LISTEN": listens}
     heard = listen("a")
-    keyed = noop.using(idempotency_key="k")
+    keyed = noop.using(unique_key="k")
 
     for request in (keyed, keyed.using(replace=True), noop.using(after=completed_job().id)):
         request.enqueue()

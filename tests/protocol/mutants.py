@@ -347,7 +347,7 @@ def nobody_passes_a_limit_without_a_row(connection):
 
 def only_its_owner_moves_a_cursor(connection):
     job = factories.running_job()
-    assert take_cursor(connection, job.id, job.fence_token) == [None]
+    assert take_cursor(connection, job.id, job.fence_token) == [(None, None)]
     assert save_cursor(connection, job.id, job.fence_token, "1")
     ActiveJob.objects.filter(pk=job.id).update(fence_token=job.fence_token + 1)
     assert not save_cursor(connection, job.id, job.fence_token, "2")
@@ -380,7 +380,7 @@ def _overtake(connection, act) -> None:
         answer = pool.submit(act, late, job)
         wait_until_blocked(connection, late)
         ActiveJob.objects.filter(pk=job.id).update(fence_token=job.fence_token + 1)
-        assert take_cursor(owner, job.id, job.fence_token + 1) == [None]
+        assert take_cursor(owner, job.id, job.fence_token + 1) == [(None, None)]
         owner.commit()
         assert not answer.result()
 

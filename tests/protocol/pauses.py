@@ -85,7 +85,7 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     ],
     "maintain/reap_leases": [
         before("WHERE jobs_active.status = 'running'\n        AND jobs_active.epoch", "start"),
-        before("AND expired.status IN ('failed'", "expired", after="expired"),
+        before("AND expired.status IN ('pending'", "expired", after="expired"),
     ],
     "maintain/expire_jobs": [
         before("WHERE jobs_active.expires_at <=", "start"),

@@ -97,13 +97,13 @@ class TestInOrder:
         is_locked = Event()
 
         def handler():
-            poll.using(idempotency_key="poll", replace=True, delay=3600).enqueue()
+            poll.using(unique_key="poll", replace=True, delay=3600).enqueue()
             has_replaced.set()
             assert is_locked.wait(TIMEOUT)
             first.cancel()
 
         poll = declare(handler)
-        first = poll.using(idempotency_key="poll").enqueue()
+        first = poll.using(unique_key="poll").enqueue()
         run = background(in_thread, run_jobs)
         assert has_replaced.wait(TIMEOUT)
         next_run = ActiveJob.objects.exclude(pk=first.id).get()
@@ -163,15 +163,15 @@ class TestOutOfOrder:
     ):
         parent = noop.enqueue()
         # The order of their keys is the opposite of the order of their ids.
-        followers = [noop.using(after=[parent], idempotency_key=key).enqueue() for key in "ba"]
+        followers = [noop.using(after=[parent], unique_key=key).enqueue() for key in "ba"]
         job = start(connection)
         parent.cancel()
 
         with transaction.atomic():
-            noop.using(idempotency_key="a", replace=True).enqueue()
+            noop.using(unique_key="a", replace=True).enqueue()
             outcome = background(succeed, session.connection, job)
             wait_for_conflict(connection, django_connection.connection, outcome)
-            noop.using(idempotency_key="b", replace=True).enqueue()
+            noop.using(unique_key="b", replace=True).enqueue()
 
         assert isinstance(outcome.exception(TIMEOUT), LockNotAvailable)
         (ended,) = succeed(session.connection, job)
@@ -180,9 +180,9 @@ class TestOutOfOrder:
     def test_a_success_gives_way_to_a_transaction_that_has_its_batch(
         self, session, connection, other, background
     ):
-        batch = enqueue_batch([noop.using(idempotency_key="a").prepare()])
+        batch = enqueue_batch([noop.using(unique_key="a").prepare()])
         job = start(connection)
-        successor = noop.using(idempotency_key="a", replace=True).enqueue()
+        successor = noop.using(unique_key="a", replace=True).enqueue()
 
         with other.transaction():
             other.execute(LOCK_BATCH, [batch.id])
@@ -220,7 +220,7 @@ class TestOutOfOrder:
 
         def handler():
             django_connection.connection.execute("SET LOCAL deadlock_timeout = '10ms'")
-            noop.using(idempotency_key="a").enqueue()
+            noop.using(unique_key="a").enqueue()
             rivals.append(background(lock_job_and_take_key))
             wait_until_blocked(connection, other)
 

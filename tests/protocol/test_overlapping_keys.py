@@ -45,7 +45,7 @@ def kinds(tables, declare):
 
     def with_key(key, **options):
         delay = "1d" if key == PARKED else None
-        return noop.using(idempotency_key=str(key), delay=delay, **options).prepare()
+        return noop.using(unique_key=str(key), delay=delay, **options).prepare()
 
     return {
         "unique": unique.prepare,

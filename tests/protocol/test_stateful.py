@@ -330,9 +330,13 @@ class Protocol(RuleBasedStateMachine):
             in_company = worker in lost_before or list(before.values()).count(worker) > 1
             is_given_back = in_company and job.max_attempts > 1 and job.losses < 2
             status = self.fate(job, in_company=in_company, is_given_back=is_given_back)
+            goes_on = status == JobStatus.FAILED
+            if goes_on and job.losses == 0 and job.attempt == 1:
+                # It keeps its place.
+                status = JobStatus.PENDING
             assert row.status == status
             self.end(job, status)
-            if status == JobStatus.FAILED:
+            if goes_on:
                 MACHINE.met["a job is reaped and goes on"] += 1
                 job.attempt -= is_given_back
                 job.losses += 1

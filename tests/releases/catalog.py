@@ -34,6 +34,11 @@ PREVIOUS = RELEASES[-1]
 CHECKSUMS = _LISTED["checksums"]
 
 
+def last_of_format(number):
+    """Return the last release that creates a database of this format."""
+    return [release for release in RELEASES if release.format == number][-1]
+
+
 def git(*arguments):
     """Run git at the top of the repository; return its output, or None if it fails.
 

@@ -26,9 +26,6 @@ TESTS = ("tests/docs", "tests/example")
 RELEASED = ("README.md", "docs", "example_project", *TESTS)
 EXCEPTIONS = Path(__file__).with_name("exceptions.toml")
 
-#: The private packages that the release's tests name, and today's names. No example has them.
-MOVED = {"observability": "monitoring", "tests.alerts": "tests.monitoring.alerts"}
-
 
 def read_exceptions():
     """Return the reason for each of the release's tests and test files that has to fail."""
@@ -63,15 +60,6 @@ def stage_examples(folder):
             shutil.move(release / path, folder / path)
 
 
-def follow_moves(folder):
-    """Point the release's tests at the private packages that have moved."""
-    for test in (folder / "tests/docs").glob("*.py"):
-        text = test.read_text(encoding="utf-8")
-        for old, new in MOVED.items():
-            text = text.replace(old, new)
-        test.write_text(text, encoding="utf-8")
-
-
 def run_tests(folder, *arguments):
     """Run pytest in a staged folder, and return its exit code."""
     command = [sys.executable, "-m", "pytest", "-p", __spec__.name, "--tier", "all", *arguments]
@@ -83,7 +71,6 @@ def main():
     with TemporaryDirectory(prefix="pgjobs-compatibility-") as name:
         folder = Path(name)
         stage_examples(folder)
-        follow_moves(folder)
         status = run_tests(folder, *TESTS, *sys.argv[1:])
         # A release's tests can't be fixed, and some need more CPU than the others leave them.
         if status == pytest.ExitCode.TESTS_FAILED:

@@ -25,7 +25,7 @@ from tests.programs import require_client
 PROJECT = Path(__file__).with_name("project")
 TODAY = Path(django_pgjobs.__file__).parent.parent
 
-#: The line that a site has while it deploys from the previous release, or might roll back to it.
+#: The line that gives the releases of format 18 the defaults of later ones.
 WITH_DEFAULTS = "PGJOBS['DEFAULTS'] = '0.14'\n"
 
 #: The labels of the runs that all jobs of fill.py and use.py lead to.
@@ -49,6 +49,7 @@ NEW_IN_FORMAT_4 = ["refund by card", "refund to DE02, card expired", "with a fal
 NEW_IN_FORMAT_11 = ["bonus 3100.50 EURO"]
 NEW_IN_FORMAT_12 = ["announcement 3100.50 EURO"]
 NEW_IN_FORMAT_13 = ["paused report", "yearly report", "with a tenant key"]
+NEW_IN_FORMAT_19 = ["of a paused tenant", "enqueued in SQL"]
 
 
 @dataclass
@@ -121,6 +122,7 @@ class Site:
                 + (NEW_IN_FORMAT_11 if "bonus" in ids else [])
                 + (NEW_IN_FORMAT_12 if "announcement" in ids else [])
                 + (NEW_IN_FORMAT_13 if "paused report" in ids else [])
+                + (NEW_IN_FORMAT_19 if "of a paused tenant" in ids else [])
             )
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order

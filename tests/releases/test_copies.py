@@ -40,6 +40,7 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
@@ -108,9 +109,13 @@ def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_pa
         assert contents(site) == before
 
 
-def by_maintenance(copy):
-    # Maintenance refuses a database that it recognizes as a copy.
+def forget_origin(copy):
+    """Maintenance and the doctor refuse a database that they recognize as a copy."""
     copy.connection.execute("DELETE FROM pgjobs_origin")
+
+
+def by_maintenance(copy):
+    forget_origin(copy)
     copy.manage("pgjobs_maintain", "--once")
 
 
@@ -127,6 +132,8 @@ def by_sqlsequencereset(copy):
 
 
 def by_the_doctor(copy):
+    assert "pgjobs_environment --clear" in copy.manage("pgjobs_doctor", "--json", fails=True)
+    forget_origin(copy)
     checks = json.loads(copy.manage("pgjobs_doctor", "--json", fails=True))["checks"]
     (check,) = [check for check in checks if check["id"] == "sequences"]
     copy.connection.execute(check["findings"][0]["steps"][0]["sql"])

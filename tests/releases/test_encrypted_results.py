@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.definitions.privacy.encryption import new_key
-from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive
 
@@ -64,8 +63,7 @@ assert get_job(4).result == 1
 def test_the_previous_release_reads_what_todays_workers_encrypt(site, previous, tmp_path):
     (tmp_path / "sealed_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
-    site.settings = WITH_DEFAULTS
-    site.settings += f"PGJOBS.update(JOB_MODULES=['sealed_jobs'], ENCRYPTION_KEYS=[{new_key()!r}])"
+    site.settings = f"PGJOBS.update(JOB_MODULES=['sealed_jobs'], ENCRYPTION_KEYS=[{new_key()!r}])"
     site.run(IMPORTS + WRITE)
     assert site.values("SELECT id FROM jobs_completed AS job WHERE job::text ~ 'a secret'") == []
 

@@ -76,7 +76,7 @@ def store(random, value):
             record(None, "pause queue", details={"note": shaped})
             return f"admin_audit_log {AuditEntry.objects.latest('pk').pk}"
         case "key":
-            job = later.using(idempotency_key=value).enqueue()
+            job = later.using(unique_key=value).enqueue()
         case "meta":
             job = later.using(meta={"note": shaped}).enqueue()
         case "result":

@@ -163,3 +163,28 @@ def test_renaming_a_managed_model_ends_the_clash(site, tmp_path):
     site.manage("migrate")
 
     assert site.values("SELECT to_regclass('shop_limits_pkey')::text") == ["shop_limits_pkey"]
+
+
+@pytest.mark.parametrize("forgotten", ["true", "name LIKE '0055%'"])
+def test_our_tables_without_their_history_are_no_clash(site, forgotten):
+    site.manage("migrate")
+    site.connection.execute(
+        f"DELETE FROM django_migrations WHERE app = 'django_pgjobs' AND {forgotten}"
+    )
+
+    output = site.manage("migrate", "--fake-initial", fails=True)
+
+    assert "migrate django_pgjobs --fake" in output
+    site.manage("migrate", "django_pgjobs", "--fake")
+    site.finish(site.fill())
+
+
+def test_faking_is_not_advised_for_older_tables(site):
+    site.manage("migrate", "django_pgjobs", "0001_squashed_0054")
+    site.connection.execute("DELETE FROM django_migrations WHERE app = 'django_pgjobs'")
+
+    output = site.manage("migrate", fails=True)
+
+    assert "older than this release" in output
+    assert "--fake" not in output
+    assert "Rename" not in output

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.releases.sites import WITH_DEFAULTS
-
 pytestmark = pytest.mark.exhaustive
 
 
 def test_pickles_load_in_both_directions(site, previous):
-    site.settings = WITH_DEFAULTS
     site.manage("migrate")
     old = site.python("pickles.py", code=previous)
     assert site.python("pickles.py", old) == "loaded"

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.releases.catalog import RELEASES
-from tests.releases.sites import WITH_DEFAULTS
+from tests.releases.catalog import last_of_format
 
 pytestmark = pytest.mark.exhaustive
 
@@ -75,26 +74,17 @@ def jobs(site, tmp_path):
 
 
 def test_the_previous_release_reads_todays_results(site, previous):
-    site.settings += WITH_DEFAULTS
     site.run(IMPORTS + WRITE)
 
     site.run(IMPORTS + READ, code=previous)
 
 
 READ_AWKWARD = """
-from django_pgjobs.exceptions import ResultNotStored
-assert get_job(1).result == "x" * 900_000
-try:
-    get_job(2).result
-except ResultNotStored as error:
-    assert "NUL" in str(error)
-else:
-    raise AssertionError("The result was read.")
+assert [get_job(1).result, get_job(2).result] == ["x" * 900_000, chr(0)]
 """
 
 
-def test_the_previous_release_reads_a_large_result_and_one_with_nul_as_not_stored(site, previous):
-    site.settings += WITH_DEFAULTS
+def test_the_previous_release_reads_a_large_result_and_one_with_nul(site, previous):
     site.manage("migrate")
     write = "VALUES[:] = 'x' * 900_000, chr(0); make.enqueue(0); make.enqueue(1); run_jobs()"
     site.run(IMPORTS + write)
@@ -102,10 +92,10 @@ def test_the_previous_release_reads_a_large_result_and_one_with_nul_as_not_store
     site.run(IMPORTS + READ_AWKWARD, code=previous)
 
 
-def test_results_that_were_hidden_from_0_3_are_read(site, code_of, previous):
-    """The previous release encloses such results in a database that was upgraded from 0.3."""
-    site.manage("migrate", code=code_of(next(one for one in RELEASES if one.format == 5)))
-    site.run(IMPORTS + WRITE, code=previous)
+def test_results_that_were_hidden_from_0_3_are_read(site, code_of):
+    """0.14.4 encloses such results in a database that was upgraded from 0.3."""
+    site.manage("migrate", code=code_of(last_of_format(5)))
+    site.run(IMPORTS + WRITE, code=code_of(last_of_format(18)))
     assert len(site.values("SELECT id FROM jobs_completed WHERE result::jsonb ? '$unkept'")) == 4
 
     site.manage("migrate")

@@ -11,7 +11,7 @@ import pytest
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.releases.catalog import RELEASES
-from tests.releases.sites import TODAY, WITH_DEFAULTS
+from tests.releases.sites import TODAY
 from tests.tiers import sample
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -51,7 +51,6 @@ class Deployment:
 
 
 def test_an_upgrade_and_its_rollback_run_each_job_once(previous, site, tmp_path):
-    site.settings = WITH_DEFAULTS
     site.manage("migrate", code=previous)
     site.connection.execute("CREATE TABLE payroll_runs (id bigserial, label text)")
     site.connection.execute("INSERT INTO tenant_config VALUES (7, 2)")

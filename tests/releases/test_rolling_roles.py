@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.fixtures.workers import PATIENCE
-from tests.releases.sites import TODAY, WITH_DEFAULTS
+from tests.releases.sites import TODAY
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
@@ -35,23 +35,17 @@ def findings(site, code):
 @pytest.fixture
 def upgraded(role, site, previous):
     """Return a site that the previous release has created, and today's code has migrated."""
-    site.settings = WITH_DEFAULTS
     site.manage("migrate", code=previous)
     site.manage("migrate")
     return site
 
 
+@pytest.mark.slow
 def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, role, previous):
     grant(upgraded, previous, role, *ROLES)
 
-    # Today's migrations replace these functions in place, which its doctor reports.
-    replaced = [
-        "enqueue_hook",
-        "pgjobs_after_end",
-        "pgjobs_enqueue",
-        "pgjobs_jobs_with_key",
-        "pgjobs_next_of_group",
-    ]
+    # Today's migration replaces these functions in place, which its doctor reports.
+    replaced = ["enqueue_hook", "pgjobs_after_end", "pgjobs_enqueue"]
     assert sorted(finding["text"] for finding in findings(upgraded, previous)) == [
         f"The function {name} differs from the migrations." for name in replaced
     ]
@@ -78,7 +72,7 @@ def test_the_previous_worker_runs_jobs_with_either_script(
 
 def test_the_previous_worker_runs_jobs_without_its_cached_plans(site, previous):
     """As on a shard that today's code has created."""
-    site.settings = WITH_DEFAULTS + "DATABASES['default']['CONN_MAX_AGE'] = 60\n"
+    site.settings = "DATABASES['default']['CONN_MAX_AGE'] = 60\n"
     site.manage("migrate")
     site.connection.execute("CREATE TABLE payroll_runs (label text)")
     site.manage("migrate", code=previous)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from contextlib import contextmanager
 from datetime import timedelta
 from itertools import pairwise
+from uuid import uuid4
 
 import pytest
 
 from tests.fixtures.workers import PATIENCE, wait_until
-from tests.releases.sites import TODAY, WITH_DEFAULTS
+from tests.releases.sites import TODAY
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
@@ -22,13 +23,17 @@ RUNS = (
 )
 
 
-def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(previous, site):
-    site.settings = WITH_DEFAULTS
-
+def test_an_upgrade_and_its_rollback_run_each_scheduled_time_once(previous, site, tmp_path):
     @contextmanager
     def running(code, command="pgjobs_worker", *options):
-        with site.start("-m", "django", command, *options, code=code) as process:
+        log = tmp_path / f"{uuid4()}.log"
+        with (
+            log.open("w") as file,
+            site.start("-m", "django", command, *options, code=code, stderr=file) as process,
+        ):
             try:
+                # Until Django has loaded the command, SIGTERM would kill the process.
+                wait_until(lambda: " started: " in log.read_text(), f"{command} starts")
                 yield
                 process.terminate()
                 assert process.wait(PATIENCE) == 0

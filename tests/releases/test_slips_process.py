@@ -26,7 +26,9 @@ def process(index): return choose(index)
 
 @job
 async def loop(index): return choose(index)
+"""
 
+WRAPPED = """
 @transaction.atomic
 @job
 def bill(): ...
@@ -44,17 +46,22 @@ def test_slips_in_a_worker(site, tmp_path):
     (tmp_path / "slips.py").write_text(JOBS)
     site.path.append(tmp_path)
     site.settings = "PGJOBS.update(JOB_MODULES=['slips'], PROCESS_CONCURRENCY=1)\n"
-    site.settings += "PGJOBS_CONCURRENCY = 2"
     site.run(ENQUEUE)
 
-    command = "-m", "django", "pgjobs_worker", "--until-empty"
-    with site.start(*command, stderr=subprocess.PIPE) as worker:
-        try:
-            _, log = worker.communicate(timeout=4 * PATIENCE)
-        finally:
-            worker.kill()
+    def work():
+        command = "-m", "django", "pgjobs_worker", "--until-empty"
+        with site.start(*command, stderr=subprocess.PIPE) as worker:
+            try:
+                return worker.communicate(timeout=4 * PATIENCE)[1], worker.returncode
+            finally:
+                worker.kill()
 
-    assert log.count("pgjobs.W006") == log.count("pgjobs.W007") == 1
+    assert work()[1] == 0
     waiting = site.values("SELECT status::text FROM jobs_active ORDER BY id")
     assert waiting == ["failed", "retryable"] * 3
     assert site.values("SELECT status::text FROM jobs_completed") == ["cancelled"] * 3
+
+    (tmp_path / "slips.py").write_text(JOBS + WRAPPED)
+    site.settings += "PGJOBS_CONCURRENCY = 2"
+    log, code = work()
+    assert (code, log.count("pgjobs.E013"), log.count("pgjobs.E014")) == (1, 1, 1)

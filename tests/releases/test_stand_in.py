@@ -1,4 +1,4 @@
-"""A stand-in beside the maintenance of the last release without stand-ins."""
+"""A stand-in beside the maintenance of the previous release."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from contextlib import contextmanager
 import pytest
 
 from tests.fixtures.workers import PATIENCE, wait_until
-from tests.releases.catalog import RELEASES
 from tests.releases.sites import TODAY
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
@@ -16,9 +15,7 @@ LEASES = "SELECT name FROM maintenance_leader"
 LEADER = "from django_pgjobs import monitoring; print(monitoring.health()['vitals']['leader_id'])"
 
 
-def test_a_stand_in_gives_way_to_older_maintenance(code_of, site):
-    old = code_of([release for release in RELEASES if release.format == 18][-1])
-
+def test_a_stand_in_gives_way_to_older_maintenance(previous, site):
     @contextmanager
     def running(code, command):
         with site.start("-m", "django", command, code=code) as process:
@@ -37,7 +34,7 @@ def test_a_stand_in_gives_way_to_older_maintenance(code_of, site):
         wait_for_lease("stand-in")
         # The older release's health check counts the stand-in as maintenance.
         (leader,) = site.values("SELECT leader_id FROM maintenance_leader")
-        assert leader in site.run(LEADER, code=old)
-        with running(old, "pgjobs_maintain"):
+        assert leader in site.run(LEADER, code=previous)
+        with running(previous, "pgjobs_maintain"):
             wait_for_lease("maintenance")
         wait_for_lease("stand-in")

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.ddl import CACHED_PLAN_NAME, read_cached_plans
-from tests.releases.catalog import PREVIOUS, RELEASES
+from tests.releases.catalog import RELEASES, last_of_format
 from tests.releases.sites import WITH_DEFAULTS, new_site
 from tests.tiers import sample
 
@@ -19,8 +19,14 @@ FORMAT_1, FORMAT_2 = RELEASES[:2]
 #: The oldest data passes through every migration, and the newest has every kind of row.
 UPGRADED = [
     pytest.param(FORMAT_1, "", id=str(FORMAT_1)),
-    *(pytest.param(one, "", id=str(one), marks=pytest.mark.exhaustive) for one in RELEASES[1:]),
-    pytest.param(PREVIOUS, WITH_DEFAULTS, id=f"{PREVIOUS} with DEFAULTS"),
+    *(pytest.param(one, "", id=str(one), marks=pytest.mark.exhaustive) for one in RELEASES[1:-1]),
+    pytest.param(RELEASES[-1], "", id=str(RELEASES[-1])),
+    pytest.param(
+        last_of_format(18),
+        WITH_DEFAULTS,
+        id="format 18 with DEFAULTS",
+        marks=pytest.mark.exhaustive,
+    ),
 ]
 
 HISTORY_FILES = """
@@ -54,6 +60,9 @@ def upgraded(table, row, release):
     if table == "job_hooks" and row["arguments"]:
         # The entry made older workers wait for newer kinds of arguments.
         row = row | {"arguments": [name for name in row["arguments"] if name != "$pgjobs"]}
+    if table == "pgjobs_origin":
+        # It names the transaction that last wrote the row, and migrate writes it.
+        row = row | {"storage_id": ANY}
     return row
 
 
@@ -113,7 +122,7 @@ def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, si
     for table, rows in before.items():
         kept = [{column: row[column] for column in rows[0]} for row in after[table] if rows]
         expected = [upgraded(table, row, release) for row in rows]
-        if line != WITH_DEFAULTS:
+        if release.format <= 18 and line != WITH_DEFAULTS:
             expected = [declared_again(table, row) for row in expected]
         assert [row for row in expected if row not in kept] == [], table
     assert site.values(HISTORY_FILES) == files

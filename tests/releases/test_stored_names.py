@@ -16,7 +16,7 @@ PACKAGE = Path(django_pgjobs.__file__).parent
 #: Dataclasses that are stored as JSON objects. Some readers ignore a key that they don't know.
 SAVED = {
     "operations.bulk.pace:Pace": "rate trial tolerance",
-    "operations.filters:UnfinishedFilter": "job queue tenant batch status since until all",
+    "operations.filters:UnfinishedFilter": "job queue tenant batch status since until all wait",
     "operations.filters:UnsuccessfulFilter": (
         "status job queue tenant batch fingerprint since until all error_classes fault"
     ),
@@ -40,6 +40,7 @@ SAVED = {
 
 #: Dataclasses that a project may keep in its cache. A frozen one is pickled by position.
 PICKLED = {
+    "operations.filters:UnfinishedFilter": SAVED["operations.filters:UnfinishedFilter"],
     "operations.filters:UnsuccessfulFilter": SAVED["operations.filters:UnsuccessfulFilter"],
     "operations.actions.erasure:Erasure": (
         "jobs attempts schedules entries running declared unreadable lost_files undecoded "
@@ -59,7 +60,8 @@ PICKLED = {
     ),
     "producer.options:EnqueueOptions": (
         "queue priority max_attempts delay at tenant idempotency_key replace if_started "
-        "if_missing group batch after after_ended after_failed expires tags meta allow_rerun"
+        "if_missing group batch after after_ended after_failed expires tags meta allow_rerun "
+        "unique_key"
     ),
     "store.job_rows:NewJob": (
         "job_name queue tenant_id priority payload payload_version max_attempts scheduled_at "
@@ -74,6 +76,7 @@ PICKLED = {
 ERROR_CLASSES = (
     "celery.outcomes:Continuation",
     "celery.results:_MemberFailed",
+    "celery.runs:IgnoredFailure",
     "celery.runs:IgnoredInChord",
     "celery.transport:BrokerUnavailable",
     "arguments.builders:Misfit",
@@ -89,20 +92,20 @@ ERROR_CLASSES = (
     "outcomes:Postponed",
 )
 
-#: The modules that are stored under another path than their own.
+#: The modules, or single classes, that are stored under another path than their own.
 STORED_AS = {
     "arguments.builders": "definitions.arguments.builders",
     "handler.denials": "definitions.attempts.denials",
     "handler.results": "definitions.attempts.results",
     "operations.actions.erasure": "administration.operations.erasure",
-    "operations.filters": "administration.filters",
+    "operations.filters:UnsuccessfulFilter": "administration.filters",
     "utils.parsing.tenants": "parsing.tenants",
 }
 
 
 def stored_path(path):
     module, name = path.split(":")
-    return f"{STORED_AS.get(module, module)}:{name}"
+    return f"{STORED_AS.get(path) or STORED_AS.get(module, module)}:{name}"
 
 
 def load(path):

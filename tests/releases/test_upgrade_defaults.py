@@ -18,7 +18,7 @@ from django_pgjobs.models.internal import JobDeclaration
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import fail_once, noop
-from tests.releases.catalog import RELEASES
+from tests.releases.catalog import last_of_format
 
 DAY = timedelta(days=1)
 FORMAT_18 = [("django_pgjobs", "0053_plans")]
@@ -178,7 +178,7 @@ print(json.dumps([get_job(1).status, "Schedule 'monthly'" in warnings.getvalue()
 )
 def test_a_site_of_format_18_is_upgraded(site, code_of, tmp_path, defaults, expected):
     """With ``DEFAULTS``, that release would cancel the retry too, and refuses the schedule."""
-    old = code_of(next(release for release in RELEASES if release.format == 18))
+    old = code_of(last_of_format(18))
     (tmp_path / "late_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
     site.settings = f"PGJOBS['JOB_MODULES'] = ['late_jobs']\n{defaults}"

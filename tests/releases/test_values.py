@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.definitions.privacy.encryption import new_key
-from tests.releases.catalog import PREVIOUS, RELEASES
+from tests.releases.catalog import PREVIOUS, RELEASES, last_of_format
 from tests.releases.sites import WITH_DEFAULTS
 
 pytestmark = pytest.mark.exhaustive
@@ -87,8 +87,13 @@ def jobs(site, tmp_path):
 
 @pytest.mark.parametrize(
     ("release", "line"),
-    [(first_of_format(11), ""), (PREVIOUS, ""), (PREVIOUS, WITH_DEFAULTS)],
-    ids=["0.9", "previous", "previous with DEFAULTS"],
+    [
+        (first_of_format(11), ""),
+        (last_of_format(18), ""),
+        (last_of_format(18), WITH_DEFAULTS),
+        (PREVIOUS, ""),
+    ],
+    ids=["0.9", "0.14.4", "0.14.4 with DEFAULTS", "previous"],
 )
 def test_the_values_of_a_release_arrive_with_their_types(site, code_of, release, line):
     site.settings += line
@@ -99,7 +104,6 @@ def test_the_values_of_a_release_arrive_with_their_types(site, code_of, release,
 
 
 def test_todays_values_arrive_with_their_types_after_a_rollback(site, previous):
-    site.settings += WITH_DEFAULTS
     site.run(IMPORTS + WRITE)
 
     assert site.run(IMPORTS + FINISH, code=previous).splitlines() == EXPECTED

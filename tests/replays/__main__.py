@@ -17,7 +17,7 @@ def parse_options():
     add("--programs", type=int, default=20, help="how many programs a run has")
     add("--only", type=int, nargs="+", metavar="PROGRAM", help="run only these programs")
     add("--quick", action="store_true", help="skip the jobs that have a fault at only one point")
-    add("--fault", nargs="+", help="inject only these faults, such as crash or deploy")
+    add("--fault", nargs="+", help="inject only these faults, such as crash or rename")
     add_package_options(parser)
     return parser.parse_args()
 

@@ -21,6 +21,7 @@ HUNG_AFTER = 300
 
 def main(seed, programs, singly=False, kinds=None):
     django.setup()
+    from tests.replays.changes import CHANGES
     from tests.replays.checks import describe, differences_of, plays_of, shrunk
     from tests.replays.product import FAULTS, INTERRUPTIONS
 
@@ -28,7 +29,9 @@ def main(seed, programs, singly=False, kinds=None):
     with connection.cursor() as cursor:
         cursor.execute("CREATE TABLE effects (key text)")
     has_full_api = "max_attempts" in inspect.signature(django_pgjobs.JobContext.step).parameters
-    kinds = kinds or (FAULTS if has_full_api else INTERRUPTIONS)
+    has_patches = hasattr(django_pgjobs.JobContext, "patched")
+    changes = [name for name, (_, is_patched) in CHANGES.items() if has_patches or not is_patched]
+    kinds = kinds or ([*FAULTS, *changes] if has_full_api else INTERRUPTIONS)
     runs, faults, cases = 0, Counter(), []
     faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
     for number in programs:

@@ -54,7 +54,7 @@ class Script:
         self.world = world
         self.path, self.unhandled = [], set()
         self.reached, self.finished = Counter(), Counter()
-        self.may_wait = True
+        self.may_wait, self.is_parallel = True, False
 
     async def step(
         self, label, *, atomic=False, fails=0, offline=False, max_attempts=0, slow=False
@@ -110,6 +110,7 @@ class Script:
         branches = [copy(self) for _ in functions]
         for branch in branches:
             branch.path, branch.may_wait = [], how != "raise"
+            branch.is_parallel = True
         try:
             await self.run_together(list(map(run, functions, branches)), how)
         finally:

@@ -23,6 +23,14 @@ FOUND_BY = {
     "slow sender": (672, "(False, None)"),
 }
 
+#: The same for the bugs of 0.15.
+FOUND_IN_0_15_BY = {
+    "rename": (672, "repeated steps"),
+    "addition": (672, "steps out of order"),
+    "late worker": (672, "(False, None)"),
+    "erasure": (5, "status as a job:  dead"),
+}
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
@@ -32,7 +40,7 @@ def test_interrupted_workflows_take_the_same_path():
     if report["cases"]:
         pytest.fail("\n\n".join(report["cases"]), pytrace=False)
     assert set(report["faults"]) >= {"suspension", "crash", "shutdown", "cancellation"}
-    assert set(report["faults"]) >= set(FOUND_BY)
+    assert set(report["faults"]) >= {*FOUND_BY, *FOUND_IN_0_15_BY, "removal", "patched rename"}
 
 
 @pytest.mark.exhaustive
@@ -57,6 +65,19 @@ def test_the_known_bugs_between_steps_and_other_features_are_found(tmp_path, fau
 
     (case,) = run_driver(code, DRIVER, seed=SEED, programs=[program], kinds=[fault])["cases"]
 
+    assert sign in case
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("fault", FOUND_IN_0_15_BY)
+def test_the_known_bugs_of_deploys_late_workers_and_erasures_are_found(tmp_path, fault):
+    code = copy_release(tmp_path, "d8f232e6")
+    program, sign = FOUND_IN_0_15_BY[fault]
+
+    report = run_driver(code, DRIVER, seed=SEED, programs=[program], kinds=[fault], singly=True)
+
+    (case,) = report["cases"]
     assert sign in case
 
 

@@ -169,6 +169,10 @@ INTEGRATIONS = {
         "run the page for other queues on Django Q2, RQ, huey and Dramatiq; needs redis-server",
         ["tox run -e other-queues"],
     ),
+    "task-packages": Suite(
+        "run django-pictures on a local S3, and django-tasks-monitor; needs micromamba",
+        ["pytest --tier all tests/task_packages/scenarios.py"],
+    ),
     "s3": Suite(
         "store, sweep and erase large arguments in SeaweedFS's S3; needs micromamba",
         ["tox run -e s3"],

@@ -13,6 +13,8 @@ from psycopg import conninfo as conninfos
 
 from tests.fixtures.database import database
 
+SQUASHED = "0001_squashed_0054"
+
 RELATIONS = """
     SELECT pg_class.relname, pg_class.relkind::text
     FROM pg_class

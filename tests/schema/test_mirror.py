@@ -21,7 +21,13 @@ COLUMNS = """
 """
 
 #: Without a field, so that the model also works before the column's migration.
-ONLY_IN_SQL = {"cron_schedules": {"tenant_key": ("text", True), "missed_slots": ("jsonb", True)}}
+ONLY_IN_SQL = {
+    "cron_schedules": {
+        "tenant_key": ("text", True),
+        "missed_slots": ("jsonb", True),
+        "key_order": ("text", True),
+    }
+}
 
 
 def catalogue(table):

@@ -11,8 +11,7 @@ from django.db.migrations.state import ProjectState
 from django_pgjobs.migrations._sql import FOLDER
 from django_pgjobs.store.ddl import list_scripts
 from tests.fixtures.database import database
-from tests.schema.migrating import read_catalog
-from tools.schema import SQUASHED
+from tests.schema.migrating import SQUASHED, read_catalog
 
 ONE_BY_ONE = sorted(FOLDER.glob("*.up.sql"))
 AT_ONCE = [
@@ -27,9 +26,10 @@ def test_the_folder_has_the_catalog_of_a_migrated_database(conninfo):
     with database(conninfo, "described", empty=True) as url:
         described = read_catalog(url, list_scripts())
 
-    for paths, remedy in ((ONE_BY_ONE, "Write a migration."), (AT_ONCE, "Run make schema.")):
+    for paths in (ONE_BY_ONE, AT_ONCE):
         with database(conninfo, "migrated", empty=True) as url:
-            assert read_catalog(url, [path.read_bytes() for path in paths]) == described, remedy
+            migrated = read_catalog(url, [path.read_bytes() for path in paths])
+        assert migrated == described, "Write a migration, and run make schema."
 
 
 @pytest.mark.slow

@@ -11,8 +11,14 @@ from django.db.migrations.executor import MigrationExecutor
 from django_pgjobs.migrations._sql import read_sql
 from django_pgjobs.store.ddl import read_ddl
 from tests.fixtures.database import database
-from tests.schema.migrating import address_of, alias, migrate, migrate_unsquashed, read_catalog
-from tools.schema import SQUASHED
+from tests.schema.migrating import (
+    SQUASHED,
+    address_of,
+    alias,
+    migrate,
+    migrate_unsquashed,
+    read_catalog,
+)
 
 __all__ = ["alias"]
 

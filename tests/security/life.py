@@ -26,8 +26,8 @@ def enqueue(canary: str) -> None:
     enqueue_many([echo.prepare(canary) for _ in range(100)])
     later = {"delay": timedelta(hours=1)}
     for _ in range(2):
-        echo.using(idempotency_key="once").enqueue(canary)
-        echo.using(idempotency_key="latest", replace=True, **later).enqueue(canary)
+        echo.using(unique_key="once").enqueue(canary)
+        echo.using(unique_key="latest", replace=True, **later).enqueue(canary)
     first = echo.using(group="ledger", meta={"note": canary}, tags=[canary]).enqueue(canary)
     enqueue_batch([echo.using(after=first).prepare(canary)], on_success=noop.prepare())
 

@@ -58,7 +58,7 @@ def plant(declare, secret, label):
     for ending in ("returns", "fails", "waits"):
         flow.enqueue(secret, ending).send(label, secret, key=label)
     call.enqueue(label)
-    labels = {"idempotency_key": label, "group": label, "tags": [label], "meta": {"for": label}}
+    labels = {"unique_key": label, "group": label, "tags": [label], "meta": {"for": label}}
     echo.using(delay=HOUR, **labels).enqueue(secret)
     tasks.echo.enqueue(secret, to=secret)
     publish("paid", {"by": secret}, key=label, to="shelf")

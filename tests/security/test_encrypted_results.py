@@ -81,8 +81,8 @@ RETURNED = (f"result for {SECRET}",)
 def plain_results():
     """Store plain results beside encrypted arguments, as earlier releases could."""
     with pytest.MonkeyPatch.context() as patch:
-        for module in ("handler.encryption", "celery.results"):
-            patch.setattr(f"django_pgjobs.{module}.encrypts_results", lambda: False)
+        patch.setattr("django_pgjobs.handler.encryption.should_encrypt_values", lambda *_: False)
+        patch.setattr("django_pgjobs.celery.results.encrypt_bytes", lambda data: data)
         yield
 
 

@@ -237,8 +237,9 @@ def test_an_erased_job_is_not_encrypted(settings):
     assert CompletedJob.objects.get().payload == {"$erased": True}
 
 
-def test_without_a_key_nothing_is_enqueued(keys):
+def test_without_a_key_nothing_is_enqueued(keys, settings):
     keys()
+    settings.SECRET_KEY = ""
 
     with pytest.raises(ImproperlyConfigured, match="ENCRYPTION_KEYS"):
         pay.enqueue(7, iban=CANARY)

@@ -13,7 +13,8 @@ from django.db import connections
 from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import JobContext, Limit
-from django_pgjobs.definitions.privacy.encryption import list_key_ids, new_key, stored_arguments
+from django_pgjobs.definitions.privacy.encryption import new_key, stored_arguments
+from django_pgjobs.definitions.privacy.keys import list_key_ids
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import UndecodablePayload
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -197,7 +198,7 @@ def test_the_dry_run_names_the_keys_in_use_or_missing(use_keys, columns):
     factories.completed_job(job_name=echo.name, **columns)
     reencrypt()
     use_keys(NEW, OLD)
-    new_id, old_id = list_key_ids()
+    new_id, old_id, _derived = list_key_ids()
 
     survey = json.loads(dry_run("--json"))
     assert (survey["keys"], survey["keys_in_use"]) == ([new_id, old_id], [old_id])

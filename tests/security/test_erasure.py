@@ -49,7 +49,7 @@ def test_after_an_erasure_no_dump_has_a_trace_of_the_person(tables, conninfo, se
     fail.using(max_attempts=1).enqueue(f"No account for {CANARY}")
     pay.using(max_attempts=1).enqueue(-1, iban=CANARY)
     run_jobs(raise_errors=False)
-    collect.using(idempotency_key=CANARY, tags=[CANARY], meta={"note": CANARY}).enqueue(note=1)
+    collect.using(unique_key=CANARY, tags=[CANARY], meta={"note": CANARY}).enqueue(note=1)
     collect.using(delay=timedelta(days=1), group=CANARY).enqueue(deep=[{"to": f'"{CANARY}"'}])
     pay.using(delay=timedelta(days=1)).enqueue(7, iban=CANARY)
     enqueue_batch([noop.prepare()], name=f"Import for {CANARY}")
@@ -112,11 +112,13 @@ def test_a_person_is_found_by_a_tag_or_an_argument(tables, capsys):
     call_command("pgjobs_erase", tag="customer:42", argument=[("customer_id", 42)], dry_run=True)
     call_command("pgjobs_erase", tag="customer:42", argument=[("customer_id", 42)])
 
-    assert capsys.readouterr().out.splitlines()[:2] == ["would erase: 2", "jobs erased: 2"]
+    lines = [line for line in capsys.readouterr().out.splitlines() if "would cancel" not in line]
+    assert lines[:2] == ["would erase: 2", "jobs erased: 2"]
     assert ActiveJob.objects.get().payload == {"customer_id": 421}
     wanted = {"argument": [("customer_id", 421)], "json": True}
     call_command("pgjobs_erase", **wanted, dry_run=True)
-    assert json.loads(capsys.readouterr().out) == {"matching": 1}
+    cancelled = [f"#{ActiveJob.objects.get().pk} tests.collect"]
+    assert json.loads(capsys.readouterr().out) == {"matching": 1, "cancelled": cancelled}
     call_command("pgjobs_erase", **wanted)
     assert json.loads(capsys.readouterr().out)["jobs"] == 1
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from unittest.mock import ANY
 
 import pytest
 from django.core.management import CommandError, call_command
@@ -111,17 +112,18 @@ def test_a_user_of_one_tenant_learns_nothing_about_other_records():
 
 
 def test_a_key_that_may_be_another_address_is_doubtful():
-    job = echo.using(idempotency_key=f"mary-{ANN}").enqueue()
+    job = echo.using(unique_key=f"mary-{ANN}").enqueue()
 
     assert erase(Person(text=ANN)) == erasure.Erasure(uncertain=[f"job {job.id}"])
     assert erase(Person(text=f"mary-{ANN}")).jobs == 1
 
 
 def test_a_key_is_erased_if_it_or_its_job_has_the_whole_address():
-    echo.using(idempotency_key=f"welcome:{ANN}").enqueue()
-    echo.using(idempotency_key=f"welcome-{ANN}").enqueue(ANN)
+    echo.using(unique_key=f"welcome:{ANN}").enqueue()
+    echo.using(unique_key=f"welcome-{ANN}").enqueue(ANN)
 
-    assert erasure.preview(Person(text=ANN)) == erasure.Erasure(jobs=2)
+    previewed = erasure.preview(Person(text=ANN))
+    assert previewed == erasure.ErasurePreview(jobs=2, cancelled=[ANY, ANY])
     assert erase(Person(text=ANN)) == erasure.Erasure(jobs=2)
 
 

@@ -53,7 +53,7 @@ def test_a_hook_is_erased_after_its_job_was_deleted(charge):
 def test_the_hook_of_a_shared_job_and_its_child_are_only_reported(charge, declare):
     @declare
     def order():
-        charge.using(idempotency_key="office").enqueue("office@example.com")
+        charge.using(unique_key="office").enqueue("office@example.com")
 
     order.using(tags=[CUSTOMER.tag]).enqueue()
     run_jobs(raise_errors=False)

@@ -147,7 +147,7 @@ def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, mo
             random.choice(ways)(random.choice(shapes)(value))
             owners[ActiveJob.objects.latest("pk").pk] = person
         owners[later.enqueue(person[1]).id] = person
-        owners[later.using(idempotency_key=f"welcome:{person[1]}").enqueue().id] = person
+        owners[later.using(unique_key=f"welcome:{person[1]}").enqueue().id] = person
     run_jobs()
     listed = random.sample(people, 2)
     cells = [str(value) for person in listed for value in person]
@@ -209,19 +209,19 @@ def test_a_longer_name_is_left_and_reported_even_by_a_dry_run(capsys):
 
 
 def test_the_key_of_a_doubtful_job_can_be_looked_up():
-    job = echo.using(idempotency_key=f"win-back-{ANN}").enqueue()
+    job = echo.using(unique_key=f"win-back-{ANN}").enqueue()
 
     assert erase(Person(text=ANN)).uncertain == [f"job {job.id}"]
     assert answer("pgjobs_show", str(job.id))["idempotency_key"] == f"win-back-{ANN}"
 
 
 def test_an_address_is_found_in_a_key_and_in_a_file_name():
-    echo.using(idempotency_key=f"welcome:{ANN}").enqueue()
-    echo.using(idempotency_key=f"reminder/{ANN}").enqueue()
+    echo.using(unique_key=f"welcome:{ANN}").enqueue()
+    echo.using(unique_key=f"reminder/{ANN}").enqueue()
     echo.enqueue(f"exports/{ANN}.csv")
     put_schedule(None, echo, name=f"digest:{ANN}", cron="@monthly")
     others = [echo.enqueue(one).id for one in (f"jo{ANN}", f"mary.{ANN}", f"{ANN}.au")]
-    others.append(echo.using(idempotency_key=f"welcome-mary.{ANN}").enqueue().id)
+    others.append(echo.using(unique_key=f"welcome-mary.{ANN}").enqueue().id)
 
     done = answer("pgjobs_erase", text=ANN)
 
@@ -230,7 +230,7 @@ def test_an_address_is_found_in_a_key_and_in_a_file_name():
 
 
 def test_a_key_that_may_be_an_address_is_left_and_fails_the_command():
-    keyed = echo.using(idempotency_key=f"mary-{ANN}").enqueue()
+    keyed = echo.using(unique_key=f"mary-{ANN}").enqueue()
     mailed = echo.enqueue(f"mary-{ANN}")
 
     with pytest.raises(CommandError, match=f"job {keyed.id}"):

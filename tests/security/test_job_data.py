@@ -33,9 +33,10 @@ NAMES = re.findall(
     pgjobs_celery_results.key pgjobs_celery_revocations.key pgjobs_declarations.group_by
     pgjobs_declarations.key_defaults pgjobs_declarations.unique_by pgjobs_environment.name
     django_migrations.app django_migrations.name job_dependencies.parent_name
-    pgjobs_steps.replayed_as cron_schedules.missed_slots
-    pgjobs_origin.cluster_id pgjobs_origin.database_name pgjobs_origin.storage_id
-    pgjobs_form_posts.digest pgjobs_form_posts.result pgjobs_declarations.tenant_by
+    pgjobs_steps.replayed_as pgjobs_steps.unsuccessful cron_schedules.missed_slots
+    pgjobs_origin.clients pgjobs_origin.cluster_id
+    pgjobs_origin.database_name pgjobs_origin.storage_id
+    pgjobs_form_posts.digest pgjobs_form_posts.result pgjobs_declarations.tenant_by key_order
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

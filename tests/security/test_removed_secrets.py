@@ -310,7 +310,7 @@ def test_a_url_loses_only_its_password(make, calls, url, stored):
 def test_an_argument_that_is_encrypted_meanwhile_stays_encrypted(declare, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
 
-    @declare(name="connect")
+    @declare(name="connect", encrypt=False)
     def connect(login, api_key):
         row = ActiveJob.objects.get()
         payload = encrypt_arguments(row.payload, ["login"], job_name="connect", tenant_id=0)

@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs import enqueue_batch, enqueue_many, operations
 from django_pgjobs.admin.jobs.clone_form import CloneForm
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations.schedules.schedule_columns import encrypted_columns
 from django_pgjobs.outbox import publish
 from tests.admin.conftest import url
@@ -44,14 +44,15 @@ WAYS = {
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_a_suspect_value_causes_a_warning_and_no_refusal(way, admin_client, settings, caplog):
+def test_a_suspect_value_is_encrypted_or_causes_a_warning(way, admin_client, settings, caplog):
     outbox = {"shelf": {"BACKEND": "tests.outbox.targets.Shelf"}}
     settings.PGJOBS = {"SECRETS": "refuse", "OUTBOX": outbox}
 
     WAYS[way](admin_client)
 
-    assert caplog.text.count("SECRETS") == 1
-    assert "canary" not in caplog.text
+    assert caplog.text.count("SECRETS") == (way in {"meta", "unknown job"})
+    payloads = [row.payload for model in (ActiveJob, CronSchedule) for row in model.objects.all()]
+    assert "canary" not in f"{caplog.text} {payloads}"
 
 
 @pytest.mark.parametrize("way", ["enqueue", "meta", "task"])

@@ -79,12 +79,15 @@ def test_secrets_are_distinguished_from_other_arguments():
     assert [one for one in HARMLESS if found(one)] == []
 
 
-def test_a_secret_causes_one_warning_or_is_rejected_or_allowed(db, settings, caplog):
+def test_a_secret_causes_one_warning_or_is_rejected_or_allowed(db, settings, caplog, declare):
+    @declare(encrypt=False)
+    def readable(note, credentials): ...
+
     for _ in range(2):
-        collect.enqueue(note=1, api_key="canary")
+        readable.enqueue(note=1, credentials="canary")
     (warning,) = caplog.messages
-    assert "'api_key'" in warning
-    assert "tests.collect" in warning
+    assert "'credentials'" in warning
+    assert readable.name in warning
 
     settings.PGJOBS = {"SECRETS": "allow"}
     collect.enqueue(token="canary")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
+from unittest.mock import ANY
 from uuid import UUID
 
 import pytest
@@ -175,7 +176,8 @@ class TestHooks:
         failed, _waiting = [work.using(tenant=7).enqueue(number) for number in (1, 2)]
         ops.cancel(failed)
 
-        assert answer("pgjobs_erase", "--tenant=7", "--dry-run") == {"matching": 3}
+        previewed = answer("pgjobs_erase", "--tenant=7", "--dry-run")
+        assert previewed == {"matching": 3, "cancelled": [ANY, ANY]}
         assert erase_tenant(None, 7).jobs == 3
 
 
@@ -188,6 +190,21 @@ def test_an_operators_pause_outlasts_the_erasure(until):
     erase_tenant(None, 7)
 
     assert TenantConfig.objects.filter(**before).exists()
+
+
+@pytest.mark.parametrize("until", [None, "2h"])
+def test_a_pause_that_an_operator_asks_for_meanwhile_stays(until):
+    job = factories.running_job(tenant_id=7)
+    erase_tenant(None, 7)
+
+    assert ops.pause_tenant(7, until=until)
+    assert not ops.pause_tenant(7, until="1h")
+    assert TenantConfig.objects.get().paused_until is None
+    force_stop(None, job.pk)
+    erase_tenant(None, 7)
+
+    config = TenantConfig.objects.get()
+    assert (config.is_paused, config.paused_until is None) == (True, until is None)
 
 
 def test_a_job_cannot_erase_its_own_tenant(declare):
@@ -279,7 +296,8 @@ def test_a_dry_run_counts_the_jobs_and_schedules_of_a_named_tenant():
     noop.enqueue()
     put_schedule(None, noop, name="nightly", cron="@daily", tenant="acme")
 
-    assert answer("pgjobs_erase", "--tenant=acme", "--dry-run") == {"matching": 2}
+    previewed = answer("pgjobs_erase", "--tenant=acme", "--dry-run")
+    assert previewed == {"matching": 2, "cancelled": [ANY]}
     assert (ActiveJob.objects.count(), CronSchedule.objects.count()) == (2, 1)
 
 

@@ -13,7 +13,7 @@ from tests.own_server import insert_job, migrated_server
 from tests.security.certificates import write_certificate
 from tools.postgres_binaries import give_to_server
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 CLIENTS = """
 SELECT DISTINCT client_dn FROM pg_stat_activity JOIN pg_stat_ssl USING (pid)

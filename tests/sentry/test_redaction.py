@@ -13,6 +13,7 @@ from django.core.mail import EmailMessage
 from django.core.mail.backends.base import BaseEmailBackend
 
 from django_pgjobs.mail import EmailBackend
+from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
 from tests.sentry.capturing import ACCOUNT, events
 
@@ -23,7 +24,8 @@ pytestmark = pytest.mark.django_db
 
 class Rejecting(BaseEmailBackend):
     def send_messages(self, email_messages):
-        raise SMTPDataError(554, email_messages[0].body)
+        (message,) = email_messages
+        raise SMTPDataError(554, f"{message.subject} {message.body}")
 
 
 def run_until_dead(events):
@@ -69,10 +71,15 @@ def test_a_hook_is_scrubbed_if_it_inherits_a_redacted_argument(events, declare):
     assert "ORDER-7" in sent["count"]
 
 
-def test_the_text_of_a_rejected_mail_is_not_sent(events, settings):
+@pytest.mark.parametrize(
+    ("status", "error"), [("5.6.0", "MessageRejected"), ("5.7.1", "SMTPData")]
+)
+def test_the_text_of_a_rejected_mail_is_not_sent(events, settings, status, error):
     settings.PGJOBS = {"EMAIL_BACKEND": f"{__name__}.Rejecting"}
-    EmailBackend().send_messages([EmailMessage("Reset", ACCOUNT, to=["ann@example.com"])])
+    EmailBackend().send_messages([EmailMessage(status, ACCOUNT, to=["ann@example.com"])])
+    # A refusal that doesn't blame the message is retried.
+    ActiveJob.objects.update(max_attempts=1)
 
     (event,) = run_until_dead(events).values()
-    assert "MessageRejected" in event
+    assert error in event
     assert ACCOUNT not in event

@@ -16,6 +16,7 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import AuditEntry, BulkAct, Limit
 from django_pgjobs.operations.bulk import KINDS
 from django_pgjobs.shards import ask_each, on_shard
+from django_pgjobs.testing import run_jobs
 from tests import factories
 
 from .conftest import ABROAD, down
@@ -189,8 +190,30 @@ def test_every_function_that_changes_something_takes_a_reason():
 
 
 def test_every_bulk_action_has_all_entry_points():
-    assert set(KINDS) <= set(ACTIONS) & set(ops.__all__)
-    assert {f"pgjobs_{name}" for name in KINDS} <= set(get_commands())
+    # A replay is an option of pgjobs_reschedule.
+    kinds = set(KINDS) - {"replay"}
+
+    assert kinds <= set(ACTIONS) & set(ops.__all__)
+    assert {f"pgjobs_{name}" for name in kinds} <= set(get_commands())
+
+
+@pytest.mark.parametrize("way", ["function", "command", "admin"])
+def test_a_replay_reaches_all_shards(admin_client, declare, way):
+    @declare
+    def nap(context):
+        context.sleep("nap", "1d")
+
+    ask_each(lambda: factories.pending_job(job_name=nap.name, payload={}))
+    run_jobs(nap)
+
+    if way == "function":
+        ops.start_bulk_action("replay", ANY, reason="Why.")
+    elif way == "command":
+        call_command("pgjobs_reschedule", "--replay", "--all", reason="Why.", stdout=StringIO())
+    else:
+        post(admin_client, *form("activejob/replay/?all=1"))
+
+    assert logged() == {"home": {"Why."}, "eu": {"Why."}}
 
 
 def test_a_preview_counts_all_shards():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.models import ActiveJob, Limit, QueueConfig
+from django_pgjobs.models import ActiveJob, Limit, QueueConfig, TenantConfig
 from django_pgjobs.operations import pause, resume
 from tests.admin.conftest import definitions, url  # noqa: F401
 from tests.admin.walking import open_form, result_of
@@ -60,3 +60,22 @@ def test_a_pause_is_changed_and_a_row_deleted_on_all_shards(admin_client):
     resume("email")
     open_form(admin_client, f"{url('queueconfig', 'delete', 'email')}?shard=eu").post(admin_client)
     assert not any(QueueConfig.objects.using(alias).exists() for alias in ("home", "eu"))
+
+
+def test_a_tenants_pages_keep_its_pause_on_its_own_shard(admin_client):
+    def page(name):
+        return f"{url('tenantconfig', name)}?tenant={ABROAD}&shard=eu"
+
+    stale = open_form(admin_client, page("pause"))
+    open_form(admin_client, page("pause")).post(admin_client, until="2099-01-05 09:00", reason="A")
+    delete = f"{url('tenantconfig', 'delete', ABROAD)}?shard=eu"
+
+    assert "2099" in str(result_of(admin_client, stale.post(admin_client, until="2h", reason="B")))
+    refusal = admin_client.post(delete, {"post": "yes"}, follow=True).text
+    assert "resume it first" in refusal
+    assert "This tenant is paused" in refusal
+    assert TenantConfig.objects.using("eu").get().is_paused
+
+    open_form(admin_client, page("resume")).post(admin_client)
+    open_form(admin_client, delete).post(admin_client)
+    assert not any(TenantConfig.objects.using(alias).exists() for alias in ("home", "eu"))

@@ -134,7 +134,7 @@ def test_the_list_has_the_columns_of_both_tables(connection):
 
 
 def test_the_list_has_each_option_that_is_stored_as_it_is():
-    converted = {"at", "delay", "expires", "tags", "meta", "allow_rerun"}
+    converted = {"at", "delay", "expires", "tags", "meta", "allow_rerun", "idempotency_key"}
     elsewhere = {"replace", "if_started", "if_missing", "after", "after_ended", "after_failed"}
 
     assert names(EnqueueOptions) - {column.option for column in COLUMNS} == converted | elsewhere

@@ -73,7 +73,7 @@ def switch(settings):
 
 @pytest.mark.slow
 def test_a_moved_job_is_unchanged(switch):
-    its.using(delay=timedelta(hours=1), priority=4, idempotency_key='"(,)\\', tags=["ü"]).enqueue()
+    its.using(delay=timedelta(hours=1), priority=4, unique_key='"(,)\\', tags=["ü"]).enqueue()
     before = ActiveJob.objects.using("eu").values().get()
 
     assert switch().run().unfinished == 1
@@ -161,11 +161,11 @@ def test_a_move_leaves_the_jobs_and_schedules_of_a_pinned_queue_alone(switch):
 
 def test_the_jobs_of_all_batches_are_counted_and_logged(switch, monkeypatch):
     monkeypatch.setattr(tenant_moves, "BATCH", 1)
-    twin = its.using(idempotency_key="k").enqueue()
+    twin = its.using(unique_key="k").enqueue()
     make_job(its, "dead")
     its.enqueue()
     move = switch()
-    its.using(idempotency_key="k").enqueue()
+    its.using(unique_key="k").enqueue()
 
     assert move.run() == tenant_moves.Moved(unfinished=2, finished=1, twins=[twin.id])
     assert list(AuditEntry.objects.order_by("pk").values_list("act", "jobs", "tenants")) == [
@@ -205,8 +205,8 @@ def test_a_moved_batch_continues_with_its_earlier_results(switch):
 
 
 def test_a_batch_moves_with_a_job_that_had_the_key_of_its_member(switch):
-    its.using(idempotency_key="k").enqueue()
-    batch = enqueue_batch([its.using(idempotency_key="k").prepare()])
+    its.using(unique_key="k").enqueue()
+    batch = enqueue_batch([its.using(unique_key="k").prepare()])
 
     switch().run()
 
@@ -311,9 +311,9 @@ def test_jobs_linked_to_a_job_that_stays_are_not_moved(switch):
 
 
 def test_a_duplicate_of_a_job_on_the_target_is_kept_and_reported(switch):
-    old = its.using(idempotency_key="k").enqueue()
+    old = its.using(unique_key="k").enqueue()
     move = switch()
-    its.using(idempotency_key="k").enqueue()
+    its.using(unique_key="k").enqueue()
 
     assert move.run().twins == [old.id]
     assert len(run_jobs()) == 2

@@ -252,7 +252,8 @@ class TestAdmin:
 
     @pytest.mark.parametrize("act", ["pause", "resume"])
     def test_a_pause_counts_the_jobs_of_all_shards(self, admin_client, act):
-        pause(None, "default")
+        if act == "resume":
+            pause(None, "default")
 
         page = admin_client.get(f"{ADMIN}queueconfig/{act}/?queue=default&shard=home")
 

@@ -189,6 +189,7 @@ def suspended(server):
         yield
 
 
+@pytest.mark.slow
 def test_a_tenant_is_moved_under_load_and_keeps_its_order(site):
     groups = {f"account {number}": [] for number in range(5)}
     others = []

@@ -143,7 +143,7 @@ def arguments(connection: psycopg.Connection, file: Statement) -> dict[str, obje
         "generation": 1,
         "from_generation": 1,
         "floor": 1,
-        "name": "pay" if file.stem == "mark_replayed" else None,
+        "name": "pay" if file.stem in {"mark_replayed", "mark_started"} else None,
         "now": None,
         "tenant_ids": [7] * 100,
         "job_names": ["tests.noop"] * 100,

@@ -314,7 +314,7 @@ class TestRenewLeases:
         finish(connection, job)
 
         job.refresh_from_db()
-        assert (job.status, job.progress) == (JobStatus.FAILED, None)
+        assert (job.fence_token, job.progress) == (None, None)
 
     def test_a_locked_row_is_not_waited_for_and_not_called_lost(self, connect):
         job = factories.running_job(lease_expires_in=MINUTE)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from django_pgjobs.store import redrives, steps
+from django_pgjobs.store import messages, redrives
 from tests.factories import cancelled_job, pending_job, running_job
 from tests.store import rows
 
@@ -15,7 +15,7 @@ def test_a_sender_locks_only_a_job_that_could_be_replaced_or_is_being_moved(conn
 
     with sender.transaction():
         for job in locked + free:
-            steps.insert_message(sender, job.id, "a", "1")
+            messages.insert_message(sender, job.id, "a", "1")
 
         found = other.execute("SELECT id FROM jobs_active ORDER BY id FOR UPDATE SKIP LOCKED")
 

@@ -186,7 +186,8 @@ def test_the_tested_transitions_are_those_of_the_table():
 @pytest.mark.parametrize(
     ("fields", "target"),
     [
-        ({}, "failed"),
+        ({}, "pending"),
+        ({"attempt": 2}, "failed"),
         (LAST, "dead"),
         ({"losses": 2}, "dead"),
         ({"cancel_requested": True}, "cancelled"),

@@ -77,7 +77,7 @@ def test_free_names_of_arguments_are_matched_too():
         {"priority": 7},
         {"max_attempts": 9},
         {"tenant": 3},
-        {"idempotency_key": "once"},
+        {"unique_key": "once"},
         {"delay": timedelta(days=1)},
         {"at": datetime(2030, 1, 1, tzinfo=UTC)},
         {"expires": timedelta(hours=1)},
@@ -94,7 +94,7 @@ def test_options_are_expected_as_they_are_given(options):
     noop.using(**options).enqueue()
 
     assert_enqueued(noop.using(**options))
-    assert len(enqueued(noop.using(**options))) == (1 if "idempotency_key" in options else 2)
+    assert len(enqueued(noop.using(**options))) == (1 if "unique_key" in options else 2)
 
 
 def test_one_of_several_tags_is_enough():
@@ -114,7 +114,7 @@ def test_what_was_rolled_back_is_not_enqueued():
 def test_a_message_lists_what_is_enqueued_instead():
     add.enqueue(1)
     send.using(tenant=3, delay=timedelta(hours=1), tags=["order"]).enqueue("ann@example.com")
-    noop.using(queue="low", priority=-1, idempotency_key="once").enqueue()
+    noop.using(queue="low", priority=-1, unique_key="once").enqueue()
 
     first, *listed = message(add.using(queue="sums"), 2).splitlines()
 
@@ -123,7 +123,7 @@ def test_a_message_lists_what_is_enqueued_instead():
         "  tests.add.enqueue(left=1)",
         "  tests.send.using(tenant=3, delay=datetime.timedelta(seconds=3600), tags=['order'])"
         ".enqueue(address='ann@example.com')",
-        "  tests.noop.using(queue='low', priority=-1, idempotency_key='once').enqueue()",
+        "  tests.noop.using(queue='low', priority=-1, unique_key='once').enqueue()",
     ]
 
 

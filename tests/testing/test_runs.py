@@ -32,6 +32,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import actions
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.testing import JobRun, advance, assert_enqueued, enqueued, run_jobs, runs
+from django_pgjobs.testing.session import CallersSession
 from tests import factories
 from tests.app.jobs import Broken, add, echo, echo_async, fail, fail_once, noop
 
@@ -358,6 +359,34 @@ def test_jobs_still_run_after_prepared_statements_are_dropped(declare):
     forget.enqueue()
 
     assert outcomes(run_jobs()) == [("completed", "completed")]
+
+
+def test_two_sessions_on_one_connection_prepare_a_statement_once(db):
+    first, second = CallersSession("default"), CallersSession("default")
+    connection.cursor().execute("DEALLOCATE ALL")
+    assert first.count_blocked() == second.count_blocked() == 0
+
+    assert first.count_unfinished() == second.count_unfinished() == 0
+
+
+@pytest.mark.parametrize(("pause", "status"), [("2h", "cancelled"), ("30m", "failed")])
+def test_a_job_that_fails_after_its_expiry_ends_in_the_same_call(declare, pause, status):
+    @declare
+    def send_code(context: JobContext) -> None:
+        raise Snooze(60) if context.claims == 1 else Broken
+
+    @declare
+    def clean_up() -> None: ...
+
+    job = send_code.using(expires="1h").enqueue()
+    dependent = clean_up.using(after_ended=job).enqueue()
+    run_jobs()
+    advance(pause)
+
+    run_jobs(raise_errors=False)
+
+    assert job.status == status
+    assert dependent.status == ("completed" if status == "cancelled" else "blocked")
 
 
 def test_a_failed_atomic_handler_is_rolled_back(declare):

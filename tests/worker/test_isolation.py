@@ -16,6 +16,7 @@ from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.isolation import ExclusiveHandlers
 from django_pgjobs.worker.run.stopping.halts import Haltable
 from django_pgjobs.worker.worker import Worker
+from tests.app.jobs import noop
 from tests.worker.attempts import chunk_of, new_attempt, plain
 from tests.worker.options import worker_options
 from tests.worker.registries import registry_of
@@ -82,6 +83,8 @@ def test_handlers_and_the_worker_stop_after_the_tolerance(settings, tolerance, s
         ({}, {"is_capped": True}, False),
         ({}, {"gates": ["limit of a schedule"]}, False),
         ({}, {"max_attempts": 1}, False),
+        ({"on_failure": noop.definition}, {}, False),
+        ({"on_failure": noop.definition}, {"max_attempts": 1}, True),
     ],
 )
 def test_only_an_exclusive_job_stops_with_its_lease(options, fields, stops):

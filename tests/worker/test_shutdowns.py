@@ -179,12 +179,15 @@ class TestKilledWorkers:
     @pytest.mark.parametrize("losses", [0, 2])
     def test_even_a_last_attempt_is_retried_at_once(self, kill, losses, has_shards):
         factories.pending_job(attempt=19, claims=19, max_attempts=20, losses=losses)
+        due = ActiveJob.objects.get().scheduled_at
 
         kill(has_shards=has_shards)
 
         job = ActiveJob.objects.get()
         assert (job.attempt, job.losses) == (19, losses)
-        assert job.scheduled_at == JobAttempt.objects.latest("claim").finished_at
+        lost_at = JobAttempt.objects.latest("claim").finished_at
+        assert job.scheduled_at == (lost_at if losses else due)
+        assert job.status == ("failed" if losses else "pending")
 
     def test_a_started_once_only_job_is_dead(self, kill):
         factories.pending_job(max_attempts=1)
@@ -195,7 +198,7 @@ class TestKilledWorkers:
     def test_a_job_that_always_gets_its_worker_stopped_dies(self, kill):
         factories.pending_job(max_attempts=2)
 
-        assert [kill() for _ in range(12)] == ["failed"] * 11 + ["dead"]
+        assert [kill() for _ in range(12)] == ["pending"] * 11 + ["dead"]
 
     @pytest.mark.parametrize("has_steps", [False, True])
     def test_a_job_that_advances_has_no_limit(self, declare, kill, has_steps):

@@ -19,13 +19,15 @@ _IDS_SHOWN: Final = 3
 _LABELS: Final = {
     "accept copy": gettext_lazy("let workers use this copy of the database"),
     "adopt copy": gettext_lazy("adopted a copy of the database"),
+    "ask to cancel": gettext_lazy("asked to cancel jobs"),
     "cancel batch": gettext_lazy("cancelled batch"),
     "cancel jobs": gettext_lazy("cancelled jobs"),
     "change limit": gettext_lazy("changed limit"),
+    "change pause": gettext_lazy("changed the pause of the jobs named"),
     "change priority": gettext_lazy("changed the priority of jobs"),
     "change queue": gettext_lazy("changed queue"),
-    "change quota": gettext_lazy("changed quota"),
-    "change schedule": gettext_lazy("changed schedule"),
+    "change quota": gettext_lazy("saved quota"),
+    "change schedule": gettext_lazy("saved schedule"),
     "change tenant": gettext_lazy("changed tenant"),
     "clear environment": gettext_lazy("removed the mark of environment"),
     "clone job": gettext_lazy("cloned job"),
@@ -55,6 +57,7 @@ _LABELS: Final = {
     "redrive from step": gettext_lazy("retried a job from step"),
     "redrive jobs": gettext_lazy("retried jobs"),
     "release tenant": gettext_lazy("released the hold on tenant"),
+    "replay jobs": gettext_lazy("replayed workflows"),
     "reschedule jobs": gettext_lazy("rescheduled jobs"),
     "send message": gettext_lazy("sent message"),
     "resume job": gettext_lazy("resumed the jobs named"),
@@ -69,6 +72,7 @@ _LABELS: Final = {
     "stop to move jobs": gettext_lazy("stopped moving jobs"),
     "stop to purge jobs": gettext_lazy("stopped deleting jobs"),
     "stop to redrive jobs": gettext_lazy("stopped retrying jobs"),
+    "stop to replay jobs": gettext_lazy("stopped replaying workflows"),
     "stop to reschedule jobs": gettext_lazy("stopped rescheduling jobs"),
     "unmute error": gettext_lazy("unmuted error"),
     "write schedule": gettext_lazy("saved schedule"),
@@ -76,6 +80,7 @@ _LABELS: Final = {
 
 #: The actions whose subject is a list of job ids or a filter, with their labels for one job.
 _LABELS_FOR_ONE_JOB: Final = {
+    "ask to cancel": gettext_lazy("asked to cancel job"),
     "cancel jobs": gettext_lazy("cancelled job"),
     "change priority": gettext_lazy("changed the priority of job"),
     "erase jobs": gettext_lazy("erased personal data in job"),
@@ -83,6 +88,7 @@ _LABELS_FOR_ONE_JOB: Final = {
     "force stop job": gettext_lazy("force stopped job"),
     "purge jobs": gettext_lazy("deleted job"),
     "redrive jobs": gettext_lazy("retried job"),
+    "replay jobs": gettext_lazy("replayed workflow"),
     "reschedule jobs": gettext_lazy("rescheduled job"),
 }
 
@@ -94,7 +100,9 @@ def action_label(action: str) -> str:
 
 def describe_entry(entry: AuditEntry) -> str:
     """Describe an entry, such as "paused queue email" or "cancelled jobs #17, #18"."""
-    label = action_label(entry.act)
+    # Only a request has a subject: a running job may still complete, also in a bulk action.
+    act = "ask to cancel" if entry.act == "cancel jobs" and entry.subject else entry.act
+    label = action_label(act)
     subject = entry.subject
     if not subject and (ids := entry.details.get("ids")):
         subject = ", ".join(map(str, ids[:_IDS_SHOWN]))
@@ -106,7 +114,7 @@ def describe_entry(entry: AuditEntry) -> str:
         subject = gate_label(subject)
     if entry.act.removeprefix("stop to ") in _LABELS_FOR_ONE_JOB:
         if subject.isdecimal():
-            label = str(_LABELS_FOR_ONE_JOB.get(entry.act, label))
+            label = str(_LABELS_FOR_ONE_JOB.get(act, label))
         if subject[0].isdecimal():
             # A list of ids. Without "#", an id reads like a count.
             subject = re.sub(r"\d+", r"#\g<0>", subject)
@@ -123,6 +131,7 @@ def _describe_filter(subject: str) -> str:
         "queue": _("Queue") + f" {conditions.get('queue')}",
         "tenant": _("Tenant") + f" {conditions.get('tenant')}",
         "batch": _("Batch") + f" {conditions.get('batch')}",
+        "wait": _("Wait") + f" {conditions.get('wait')}",
         "fingerprint": _("with the same error"),
     }
     parts = [
@@ -137,6 +146,5 @@ def reason_to_stop(stopped: Mapping[str, Any]) -> str:
     if "by" in stopped:
         return _("Stopped by %(actor)s.") % {"actor": display_actor_name(stopped["by"])}
     if "dead" in stopped:
-        text = _("Stopped because %(dead)d of the first %(of)d jobs died or were cancelled.")
-        return text % stopped
-    return _("Stopped because %(failed)d of %(of)d jobs failed again.") % stopped
+        return _("Stopped when a job of the trial died or was cancelled.")
+    return _("Stopped when %(failed)d of %(of)d jobs had failed again.") % stopped

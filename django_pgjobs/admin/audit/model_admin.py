@@ -32,16 +32,10 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         own_or_has_tenants = Q(actor=request.user.get_username()) | ~Q(tenants__within=[])
         return entries.filter(own_or_has_tenants, tenants__within=sorted(tenants))
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         return views.audit_pages.show_log(self, request)
 
     def changeform_view(
-        self,
-        request: HttpRequest,
-        object_id: str | None = None,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
     ) -> HttpResponse:
         return views.audit_pages.show_entry(self, request, object_id)

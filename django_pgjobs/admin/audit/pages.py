@@ -138,8 +138,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
     Without a filter, it shows only what people did. A search or an export also includes what
     application code did.
     """
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     form = LogForm(request.GET)
     entries = page.get_queryset(request).filter(part_of=None).order_by("-pk")
     shows_origins = _may_see_origins(request)
@@ -181,8 +180,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
 
 def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None) -> HttpResponse:
     """Show an entry, with its progress if it is a bulk action. A POST stops the action."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     entry = page.get_object(request, object_id or "")
     if entry is None:
         raise Http404
@@ -193,7 +191,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     pauses = None
     if progress and progress.outcomes.unfinished:
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
-    ids = entry.details.get("ids", [])
+    ids = entry.details.get("ids", action.watched if action else [])
     tenant_names = _read_tenant_names(request, [entry])
     return page.render(
         request,

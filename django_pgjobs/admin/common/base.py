@@ -63,20 +63,11 @@ _LIMIT_FIELDS: Final = ("concurrency", "per_period")
 #: are not checked, because a project's subclass may add filters and actions that take several.
 SINGLE_VALUE_PARAMETERS: Final = frozenset(
     {
-        *(
-            SHARD_PARAMETER,
-            "id",
-            "action",
-            "q",
-            "after",
-            "before",
-            "period",
-            "claim",
-            "enabled__exact",
-        ),
+        *(SHARD_PARAMETER, "id", "action", "q", "after", "before", "period", "claim"),
         *("job", "queue", "tenant", "batch", "status", "fingerprint", "since", "until"),
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
         *("key", "value", "what", "who", "resume", "all", "error_classes", "fault", "run_hooks"),
+        *("skip_hooks", "wait"),
         *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
         *_LIMIT_FIELDS,
     }
@@ -122,9 +113,6 @@ class GuardedAdmin(Admin):
         models.BigIntegerField: {"form_class": IntegerField},
     }
 
-    #: Lookups that the URL may contain in addition to those of the page's filters.
-    allowed_lookups: ClassVar[frozenset[str]] = frozenset()
-
     @property
     def urls(self) -> list[URLPattern]:
         """The URL patterns, with each view running on the shard that its request names."""
@@ -158,6 +146,11 @@ class GuardedAdmin(Admin):
         """Also hide data that all tenants share from users who are limited to some tenants."""
         return super().has_view_permission(request, obj) and self._is_in_tenant_scope(request)
 
+    def require_view(self, request: HttpRequest) -> None:
+        """Raise PermissionDenied unless the user may view these rows."""
+        if not self.has_view_permission(request):
+            raise PermissionDenied
+
     def has_add_permission(self, request: HttpRequest) -> bool:
         return super().has_add_permission(request) and self._is_in_tenant_scope(request)
 
@@ -173,11 +166,10 @@ class GuardedAdmin(Admin):
 
     def lookup_allowed(self, lookup: str, value: Any, request: HttpRequest | None = None) -> bool:
         """Allow the page's own filters and nothing else."""
-        return lookup in self.allowed_lookups or lookup in self._own_parameters(request)
+        filters = self.get_list_filter(request) if request else self.list_filter
+        return any(lookup == getattr(one, "parameter_name", None) for one in filters or ())
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Show the list with the plural name of the model as its title."""
         context = {
             "title": capfirst(self.opts.verbose_name_plural),
@@ -194,16 +186,12 @@ class GuardedAdmin(Admin):
             context |= {"title": context["subtitle"], "subtitle": None}
         return super().render_change_form(request, context, *args, **kwargs)
 
-    def history_view(
-        self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
-    ) -> HttpResponse:
+    def history_view(self, request: HttpRequest, object_id: str, extra_context: Any = None) -> Any:
         """Show Django's history page in our layout."""
         layout = self._layout_context(request, "admin/object_history.html")
         return super().history_view(request, object_id, layout | (extra_context or {}))
 
-    def delete_view(
-        self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
-    ) -> HttpResponse:
+    def delete_view(self, request: HttpRequest, object_id: str, extra_context: Any = None) -> Any:
         """Show Django's delete confirmation in our layout."""
         layout = self._layout_context(request, "admin/delete_confirmation.html")
         return super().delete_view(request, object_id, layout | (extra_context or {}))
@@ -234,12 +222,6 @@ class GuardedAdmin(Admin):
             self.message_user(request, _("That selection is invalid."), messages.ERROR)
             return None
         return super().response_action(request, queryset, *args, **kwargs)
-
-    def _own_parameters(self, request: HttpRequest | None) -> set[str]:
-        """Return the names of the query parameters that the list's filters use."""
-        filters = self.get_list_filter(request) if request else self.list_filter
-        names = {getattr(list_filter, "parameter_name", "") for list_filter in filters or ()}
-        return names - {"", None}
 
 
 class ExtraPagesAdmin(GuardedAdmin):
@@ -315,13 +297,6 @@ class ReadOnlyAdmin(ExtraPagesAdmin):
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         return False
 
-    def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> Any:
-        return [
-            name
-            for _title, options in self.get_fieldsets(request, obj)
-            for name in options["fields"]
-        ]
-
 
 class ListPage(ExtraPagesAdmin):
     """A list with its own template. Admin actions are posted to it as usual."""
@@ -329,14 +304,11 @@ class ListPage(ExtraPagesAdmin):
     #: Extends ``pgjobs/page.html``.
     list_template: str
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Show the list, or run an action."""
         if request.method == "POST":
             return super().changelist_view(request, extra_context)
-        if not self.has_view_permission(request):
-            raise PermissionDenied
+        self.require_view(request)
         context = {
             "title": capfirst(self.opts.verbose_name_plural),
             "parents": (),

@@ -130,6 +130,11 @@ def count_field(label: Any, help_text: Any) -> IntegerField:
     )
 
 
+def form_errors(form: forms.Form) -> str:
+    """Return all errors of a form as one text."""
+    return " ".join(str(text) for errors in form.errors.values() for text in errors)
+
+
 def without_signature(error: Exception, job: JobDefinition) -> str:
     """Return the text of an error about a job's arguments, without its Python signature."""
     return str(error).replace(f"{job.name}{job.call_signature}", job.name)

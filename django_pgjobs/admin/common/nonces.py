@@ -30,7 +30,10 @@ def nonce_attribute(request: HttpRequest) -> str:
 
 
 def with_form_tokens(html: str) -> SafeString:
-    """Add a new token to the forms in rendered HTML that are sent with POST."""
-    # Without "off", Firefox would restore the old token when the page is opened again.
+    """Add a new token to the POST forms in rendered HTML, and keep browsers from refilling them.
+
+    After Back or a reload, they restore fields by position, so a tick could move to another row.
+    """
+    html = html.replace('<input type="checkbox"', '<input autocomplete="off" type="checkbox"')
     field = f'<input type="hidden" name="{TOKEN_FIELD}" value="{token_hex()}" autocomplete="off">'
     return SafeString(html.replace(_CSRF_INPUT, field + _CSRF_INPUT))

@@ -60,7 +60,7 @@ TABS: Final = (
 
 
 #: Pages of the ``ActiveJob`` admin that belong under the "Job names" tab, by URL name suffix.
-_JOB_NAME_PAGES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
+_JOB_NAME_PAGES: Final = ("_names", "_name", "pause-job", "_resume-job", "_enqueue")
 
 
 def visible_tabs(request: HttpRequest) -> Iterator[ShownTab]:

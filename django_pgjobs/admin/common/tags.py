@@ -19,7 +19,7 @@ from ..jobs.search import prefixed
 from ..overview.page import overview
 from . import markup
 from .base import may_see_payloads
-from .links import admin_url, overview_url, without_dead_links, without_forbidden_links
+from .links import admin_url, overview_url, without_forbidden_links
 from .nonces import nonce_attribute, with_form_tokens
 from .shards import shard_links
 from .tabs import tenant_url, visible_tabs
@@ -46,7 +46,6 @@ register.filter("tenant_label", format_tenant)
 register.filter("with_form_tokens", with_form_tokens)
 register.filter("with_labels", replace_hashed_ids)
 register.filter("without_controls", markup.without_controls)
-register.filter("without_dead_links", without_dead_links)
 register.filter("without_forbidden_links", without_forbidden_links)
 register.filter("why", translate_breaker_reason)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")

@@ -9,9 +9,9 @@ breaker's name is shown with the tenant's *label* in its place: its name, or els
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from datetime import timedelta
-from typing import Final
+from typing import Any, Final
 
 from django.db import DatabaseError
 from django.db.models.functions import Now
@@ -21,7 +21,7 @@ from ...conf import get_connection, get_settings
 from ...models import DatabaseState, TenantConfig
 from ...monitoring.tenant_keys import read_tenant_labels
 from ...operations.access.tenants import tenant_scope
-from ...operations.tenant_names import find_hashed_ids, replace_hashed_ids
+from ...operations.tenant_names import find_hashed_ids, format_tenant, replace_hashed_ids
 from ...store.maintenance.database_state import has_tenants
 from ...store.shards.ids import list_held_tenants
 from .base import may_see_payloads
@@ -90,6 +90,13 @@ def visible_tenant_labels(
         # A user can write any number into a text, such as the name of a schedule.
         tenants &= own
     return read_tenant_labels(tenants, shows_payloads=may_see_payloads(request))
+
+
+def name_tenants(request: HttpRequest, rows: Collection[Any]) -> None:
+    """Have ``str()`` of quotas or tenants' settings name the tenant. Don't log them afterward."""
+    names = visible_tenant_labels(request, (), (row.tenant_id for row in rows if row.tenant_id))
+    for row in rows:
+        row._tenant_name = format_tenant(row.tenant_id or 0, names)  # noqa: SLF001
 
 
 def label_tenants(request: HttpRequest, text: str) -> str:

@@ -7,8 +7,8 @@ methods of ``Confirmation``:
 2. ``respond`` finds the subject.
 3. ``confirm`` calls ``perform`` for a valid form, and otherwise renders what ``describe`` returns.
 
-There is one subclass per kind of subject: ``RowConfirmation`` below, ``BulkConfirmation``,
-``JobAction`` and ``QueueConfirmation``. All render ``pgjobs/confirm.html`` or extend it.
+The subclasses are ``RowConfirmation`` and ``SettingConfirmation`` below, ``BulkConfirmation`` and
+``JobAction``. All render ``pgjobs/confirm.html`` or extend it.
 """
 
 from __future__ import annotations
@@ -27,9 +27,11 @@ from ...exceptions import OperationError, PermissionRequired
 from ...operations.access.actors import User, has_permission
 from ...operations.access.tenants import tenant_scope
 from ...shards import on_shard
+from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField
-from ..common.links import admin_url
+from ..common.links import admin_url, overview_url
+from ..common.markup import format_local_time
 from ..common.tenancy import label_tenants
 
 if TYPE_CHECKING:
@@ -85,10 +87,14 @@ class Confirmation(ABC, Generic[T]):
                 field.among = tenant_scope(request.user)
         if form.is_valid() and (response := self.perform(page, request, subject, form)):
             return response
-        context = self.describe(page, request, subject)
+        context = {"back": self.back(request, subject)} | self.describe(page, request, subject)
         return page.render(
             request, self.template, form=form, is_dangerous=self.is_dangerous, **context
         )
+
+    def back(self, request: HttpRequest, subject: T) -> str:
+        """Return the URL of the page to return to, unless ``describe`` does."""
+        return overview_url(request)
 
     @abstractmethod
     def respond(
@@ -98,7 +104,7 @@ class Confirmation(ABC, Generic[T]):
 
     @abstractmethod
     def describe(self, page: ExtraPagesAdmin, request: HttpRequest, subject: T) -> dict[str, Any]:
-        """Return the template context: at least ``title``, ``button`` and the URL ``back``."""
+        """Return the template context: at least ``title`` and ``button``."""
 
     @abstractmethod
     def perform(
@@ -113,6 +119,36 @@ class Prompt(NamedTuple):
     title: str
     paragraphs: Sequence[str]
     button: str
+
+
+class SettingConfirmation(Confirmation[T]):
+    """Confirms a change to a queue, a job name or a tenant, and makes it on all shards."""
+
+    def perform(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: T, form: forms.Form
+    ) -> HttpResponse | None:
+        try:
+            with on_shard(None):
+                is_done, text = self.run(request, subject, form.cleaned_data)
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        page.message_user(request, text, messages.SUCCESS if is_done else messages.WARNING)
+        return HttpResponseRedirect(self.back(request, subject))
+
+    @abstractmethod
+    def run(self, request: HttpRequest, subject: T, data: dict[str, Any]) -> tuple[bool, str]:
+        """Run the operation. Return whether it did what was asked, and a message."""
+
+
+def describe_pause(pause: Any, *, is_refused: bool = False) -> str:
+    """Say how long the pause that exists lasts, or nothing if there is none."""
+    if pause is None:
+        return ""
+    text = _("It is already paused until it is resumed.")
+    if end := pause.paused_until:
+        text = _("It is already paused until %(time)s.") % {"time": format_local_time(end)}
+    return _("Nothing was changed.") + f" {text}" if is_refused else text
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -136,10 +172,8 @@ class RowConfirmation(Confirmation[T]):
 
     def describe(self, page: ExtraPagesAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
         prompt = self.prompt(row)
-        return prompt._asdict() | {
-            "title": label_tenants(request, str(prompt.title)),
-            "back": admin_url(request, page.opts.model_name),
-        }
+        back = admin_url(request, page.opts.model_name)
+        return prompt._asdict() | {"title": label_tenants(request, prompt.title), "back": back}
 
     def perform(
         self, page: ExtraPagesAdmin, request: HttpRequest, row: T, form: forms.Form

@@ -46,6 +46,7 @@ from ...operations.enqueue_notes import warn_of_queue
 from ...operations.filters import (
     ChosenJobs,
     JobFilter,
+    RedriveFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
     require_selection,
@@ -68,6 +69,7 @@ from .base import Confirmation
 from .bulk_forms import (
     LIST_PARAMETER,
     BulkForm,
+    CancelForm,
     FilterForm,
     MoveForm,
     RedriveForm,
@@ -190,6 +192,8 @@ class BulkConfirmation(Confirmation[Selection]):
                 job.arguments = preview_payload(job.payload, job.job_name)
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
+        if isinstance(selection.wanted, ChosenJobs):
+            conditions = [f"#{job_id}" for job_id in selection.wanted.ids]
         title = _("%(action)s?") % {"action": button} if summary.count else _("No matching jobs")
         effects, _unreachable = ask_available_shards(
             lambda: self._describe_side_effects(page, request, selection.wanted)
@@ -209,8 +213,8 @@ class BulkConfirmation(Confirmation[Selection]):
             "explanation": self.explain(explained),
             "warning": self.warn(samples) if self.warn else None,
             "samples": samples,
-            "conditions": None if "id" in query else conditions,
-            "are_finished": self.filter is UnsuccessfulFilter,
+            "conditions": conditions,
+            "are_finished": issubclass(self.filter, UnsuccessfulFilter),
             "counted": selection.upper_bounds,
             "has_grown": selection.has_grown(request.POST),
         }
@@ -303,7 +307,7 @@ def _url_of_list(page: ExtraPagesAdmin, request: HttpRequest) -> str:
         list_query = QueryDict(query[LIST_PARAMETER]).urlencode()
         return f"{admin_url(request, page.opts.model_name)}?{list_query}"
     fields: dict[str, Any] = {
-        name: query.get(name) for name in ("status", "job", "queue", "tenant")
+        name: query.get(name) for name in ("status", "job", "queue", "tenant", "wait")
     }
     terms = [prefixed(name, query[name]) for name in ("batch", "fingerprint") if query.get(name)]
     return admin_url(request, page.opts.model_name, q=" ".join(terms), **fields)
@@ -352,13 +356,14 @@ CANCEL: Final = BulkConfirmation(
     label=gettext_lazy("Cancel jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_cancel,
+    form=CancelForm,
     allows_direct_post=True,
     is_dangerous=True,
 )
 REDRIVE: Final = BulkConfirmation(
     name="redrive",
     label=gettext_lazy("Retry jobs"),
-    filter=UnsuccessfulFilter,
+    filter=RedriveFilter,
     explain=texts.explain_redrive,
     warn=texts.warn_of_redrive,
     allows_direct_post=True,
@@ -370,6 +375,12 @@ RESCHEDULE: Final = BulkConfirmation(
     filter=UnfinishedFilter,
     explain=texts.explain_reschedule,
     form=RescheduleForm,
+)
+REPLAY: Final = BulkConfirmation(
+    name="replay",
+    label=gettext_lazy("Replay workflows"),
+    filter=UnfinishedFilter,
+    explain=texts.explain_replay,
 )
 PURGE_UNFINISHED: Final = BulkConfirmation(
     name="purge",
@@ -387,7 +398,7 @@ class _Move(BulkConfirmation):
         self, page: ExtraPagesAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
         queues = suggested_queues(request.user)
-        return super().describe(page, request, selection) | {"queues": queues}
+        return super().describe(page, request, selection) | {"suggestions": queues}
 
     def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
         """Report why jobs of the first batch were refused, and warn if the queue has no worker."""

@@ -62,6 +62,7 @@ class FilterForm(forms.Form):
     tenant = TenantField(required=False, strip=False)
     batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = StatusField()
+    wait = forms.CharField(required=False, max_length=255, strip=False)
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
     error_classes = forms.CharField(required=False, max_length=255, strip=False)
     fault = forms.ChoiceField(required=False, choices=[("site", "site")])
@@ -114,6 +115,27 @@ class BulkForm(forms.Form):
     def arguments(self) -> dict[str, Any]:
         """Return the keyword arguments for ``bulk.ask()``."""
         return {"reason": self.cleaned_data["reason"]}
+
+
+def skip_hooks_field() -> forms.BooleanField:
+    """Return the checkbox of a cancellation that runs no ``on_failure`` hooks."""
+    return forms.BooleanField(
+        label=gettext_lazy("Skip failure hooks"),
+        help_text=gettext_lazy(
+            "This includes the hooks of the dependents and children that are cancelled."
+        ),
+        required=False,
+    )
+
+
+class CancelForm(BulkForm):
+    """Also offers to skip failure hooks."""
+
+    skip_hooks = skip_hooks_field()
+
+    def arguments(self) -> dict[str, Any]:
+        options = {"skip_hooks": True} if self.cleaned_data["skip_hooks"] else {}
+        return super().arguments() | {"options": options}
 
 
 class RescheduleForm(BulkForm):
@@ -178,7 +200,9 @@ class MoveForm(BulkForm):
     to_queue = forms.CharField(
         label=gettext_lazy("New queue"),
         required=False,
-        widget=forms.TextInput({"list": "pg-queues", "placeholder": gettext_lazy("unchanged")}),
+        widget=forms.TextInput(
+            {"list": "pg-suggestions", "placeholder": gettext_lazy("unchanged")}
+        ),
     )
     to_job = forms.ChoiceField(
         label=gettext_lazy("New job name"), required=False, choices=_job_choices

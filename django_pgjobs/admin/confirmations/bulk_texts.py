@@ -32,6 +32,7 @@ def button_text(action: str, jobs: int) -> str:
         "cancel": ngettext("Cancel %(count)s job", "Cancel %(count)s jobs", jobs),
         "redrive": ngettext("Retry %(count)s job", "Retry %(count)s jobs", jobs),
         "reschedule": ngettext("Reschedule %(count)s job", "Reschedule %(count)s jobs", jobs),
+        "replay": ngettext("Replay %(count)s workflow", "Replay %(count)s workflows", jobs),
         "move": ngettext("Move %(count)s job", "Move %(count)s jobs", jobs),
         "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),
     }
@@ -69,6 +70,15 @@ def explain_reschedule(preview: Preview) -> str:
     """Describe the effects of rescheduling the matching jobs."""
     effect = _("The jobs will be due at the time below, which replaces any retry backoff.")
     effect += " " + _("A job that would expire before then is skipped.")
+    return _explain(preview, (preview.affected, effect))
+
+
+def explain_replay(preview: Preview) -> str:
+    """Describe the effects of replaying the matching workflows."""
+    effect = _(
+        "Each handler is replayed now, without running its finished steps again. A wait that is "
+        "still in its code keeps its deadline."
+    )
     return _explain(preview, (preview.affected, effect))
 
 

@@ -46,9 +46,7 @@ class DirectActionAdmin(GuardedAdmin):
         """The actions by name."""
         raise NotImplementedError
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Run the posted action on the selected rows that the user may see, or show the list."""
         action = self.direct_actions.get(request.POST.get("action", ""))
         if action is None:

@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from django.core.exceptions import PermissionDenied
 from django.db.models import Exists, OuterRef
 from django.http import HttpRequest, HttpResponse
 from django.utils import timezone
@@ -217,8 +216,7 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResponse:
     """Show a batch with its steps."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     batch = page.get_object(request, object_id)
     if batch is None:
         return page.redirect_from_missing(request, object_id)

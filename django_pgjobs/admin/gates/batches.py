@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from django.contrib import admin
 from django.db.models import QuerySet
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 
 from ...models import JobBatch
 from ..common.base import ListPage, ReadOnlyAdmin
@@ -27,11 +27,5 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.batch_pages.read_list(self, request)
 
-    def change_view(
-        self,
-        request: HttpRequest,
-        object_id: str,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
-    ) -> HttpResponse:
+    def change_view(self, request: HttpRequest, object_id: str, *args: Any, **kwargs: Any) -> Any:
         return views.batch_pages.show_batch(self, request, object_id)

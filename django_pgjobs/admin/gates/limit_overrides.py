@@ -39,7 +39,7 @@ from ..common.edits import ChangeFormMixin
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url, overview_url
 from ..common.timeouts import with_timeout
-from ..confirmations.base import Confirmation
+from ..confirmations.base import Confirmation, Prompt
 from .limit_pages import is_in_use, read_key_label
 from .limits import pause_removals, resume_field
 
@@ -193,7 +193,7 @@ def _save(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, form: Overr
     values = {"name": limit.name, "key": read_key_label(request, key)}
     page.message_user(request, text % values, messages.SUCCESS)
     if resume:
-        _warn_if_paused(page, request, limit, key)
+        warn_if_paused(page, request, limit, key)
     if isinstance(form, NewOverrideForm) and _is_unused(limit, key):
         text = _("No job is using this key right now. If you expected one, check the spelling.")
         page.message_user(request, text, messages.WARNING)
@@ -205,7 +205,7 @@ def _is_unused(limit: Limit, key: str) -> bool:
     return all(answer is False for answer in answers.values())
 
 
-def _warn_if_paused(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
+def warn_if_paused(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
     """Warn if jobs that were just resumed still can't start. Return whether it warned."""
     subject = f"{limit.name}/{key}" if key else limit.name
     is_paused = any(rule.is_zero for rule in list_limit_rules(get_connection(), [subject]))
@@ -292,12 +292,7 @@ class _Resume(Confirmation[PausedLimit]):
             title = _("Resume limit %(name)s?")
             effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
         values = {"name": subject.limit.name, "key": read_key_label(request, subject.key)}
-        return {
-            "title": title % values,
-            "paragraphs": [effect],
-            "button": _("Resume"),
-            "back": overview_url(request),
-        }
+        return Prompt(title % values, [effect], _("Resume"))._asdict()
 
     def perform(
         self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
@@ -310,7 +305,7 @@ class _Resume(Confirmation[PausedLimit]):
             form.add_error(None, str(error))
             return None
         lifted = any(answers.values())
-        if not _warn_if_paused(page, request, subject.limit, subject.key):
+        if not warn_if_paused(page, request, subject.limit, subject.key):
             text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
             page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
         return HttpResponseRedirect(overview_url(request))

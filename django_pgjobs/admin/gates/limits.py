@@ -109,6 +109,8 @@ class LimitAdmin(ConfigAdmin, ListPage):
         except ShardUnavailable as error:
             # If it left this method, Django would roll back the change on the page's shard.
             report_outage(request, error)
+        if resume:
+            views.limit_overrides.warn_if_paused(self, request, obj, key="")
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

@@ -12,19 +12,19 @@ from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
+from ...models.job_names import JobPause
 from ...operations import actions
-from ...operations.access.actors import User
 from ...operations.access.tenants import tenant_scope
 from ...operations.actions.enqueueing import ENQUEUE_JOB, enqueue_job
+from ...operations.actions.queues import change_job_pause
 from ...operations.enqueue_notes import describe_input, warn_of_options, warn_of_start
-from ...shards import on_shard
 from ...utils.parsing.tenants import mark_key_unknown, with_entered_key
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import FutureTimeField, PauseEndField, TenantField
 from ..common.links import admin_url
-from ..confirmations.base import Confirmation, ReasonForm
+from ..confirmations.base import Confirmation, ReasonForm, SettingConfirmation, describe_pause
 from ..jobs.clone_form import ArgumentsForm
 
 
@@ -48,7 +48,7 @@ class EnqueueForm(forms.Form):
     reason = reason_field(required=False)
 
 
-class _PauseConfirmation(Confirmation[str]):
+class _PauseConfirmation(SettingConfirmation[str]):
     """Confirms a change of a job name's pause, on all shards."""
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
@@ -57,22 +57,8 @@ class _PauseConfirmation(Confirmation[str]):
             raise Http404
         return self.confirm(page, request, name)
 
-    def perform(
-        self, page: ExtraPagesAdmin, request: HttpRequest, name: str, form: forms.Form
-    ) -> HttpResponse | None:
-        try:
-            with on_shard(None):
-                has_changed, text = self.run(request.user, name, form.cleaned_data)
-        except OperationError as error:
-            form.add_error(None, str(error))
-            return None
-        level = messages.SUCCESS if has_changed else messages.WARNING
-        page.message_user(request, text % {"job": name}, level)
-        return HttpResponseRedirect(admin_url(request, "activejob", "name", job=name))
-
-    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
-        """Run the operation. Return whether it changed anything, and a message template."""
-        raise NotImplementedError
+    def back(self, request: HttpRequest, name: str) -> str:
+        return admin_url(request, "activejob", "name", job=name)
 
 
 class _Pause(_PauseConfirmation):
@@ -82,12 +68,29 @@ class _Pause(_PauseConfirmation):
             "later. Running jobs and jobs with other names continue."
         )
         title = _("Pause %(job)s?") % {"job": name}
-        return _context(request, name, title=title, button=_("Pause jobs"), paragraphs=[effect])
+        pause = describe_pause(JobPause.objects.filter(pk=name).first())
+        change = admin_url(request, "activejob", "change-pause-job", job=name)
+        return _context(request, name, title=title, button=_("Pause jobs")) | {
+            "paragraphs": [pause or effect],
+            "alternative": pause and {"label": _("Change end"), "url": change},
+        }
 
-    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
-        if actions.pause_job(user, name, **data):
-            return True, _("Job %(job)s is paused.")
-        return False, _("Job %(job)s is already paused.")
+    def run(self, request: HttpRequest, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if actions.pause_job(request.user, name, **data):
+            return True, _("Job %(job)s is paused.") % {"job": name}
+        return False, describe_pause(JobPause.objects.filter(pk=name).first(), is_refused=True)
+
+
+class _ChangePause(_PauseConfirmation):
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        title = _("Change the pause of %(job)s?") % {"job": name}
+        paragraphs = [describe_pause(JobPause.objects.filter(pk=name).first())]
+        return _context(request, name, title=title, button=_("Save"), paragraphs=paragraphs)
+
+    def run(self, request: HttpRequest, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if change_job_pause(request.user, name, **data):
+            return True, _("Saved.")
+        return False, _("Job %(job)s is not paused.") % {"job": name}
 
 
 class _Resume(_PauseConfirmation):
@@ -96,10 +99,10 @@ class _Resume(_PauseConfirmation):
         title = _("Resume %(job)s?") % {"job": name}
         return _context(request, name, title=title, button=_("Resume jobs"), paragraphs=[effect])
 
-    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
-        if actions.resume_job(user, name, **data):
-            return True, _("Job %(job)s was resumed.")
-        return False, _("Job %(job)s is not paused.")
+    def run(self, request: HttpRequest, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if actions.resume_job(request.user, name, **data):
+            return True, _("Job %(job)s was resumed.") % {"job": name}
+        return False, _("Job %(job)s is not paused.") % {"job": name}
 
 
 class _Enqueue(Confirmation[ArgumentsForm]):
@@ -190,5 +193,6 @@ def _context(request: HttpRequest, name: str, *, button: str, **context: Any) ->
 
 
 PAUSE_JOB: Final = _Pause(permission=actions.PAUSE_QUEUE, form=PauseJobForm)
+CHANGE_PAUSE: Final = _ChangePause(permission=actions.PAUSE_QUEUE, form=PauseJobForm)
 RESUME_JOB: Final = _Resume(permission=actions.PAUSE_QUEUE, form=ReasonForm)
 ENQUEUE: Final = _Enqueue(permission=ENQUEUE_JOB, form=EnqueueForm, template="pgjobs/enqueue.html")

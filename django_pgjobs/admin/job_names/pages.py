@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
@@ -100,8 +99,7 @@ class Sources:
 
 def show_names(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """List the names of registered, unfinished and recently finished jobs."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     sources = _read_sources(page, request, name=None, span=DAY)
     text = search_text(request)
     order = request.GET.get("order", "")
@@ -158,11 +156,10 @@ def show_names(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
 def show_name(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Show the job name in ``?job=``, whether or not it is registered."""
     name = request.GET.get("job", "")
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     if not is_text(name, MAX_NAME_BYTES):
         raise Http404
-    span = WEEK if request.GET.get("span") == "week" else DAY
+    since, span = ("week", WEEK) if request.GET.get("span") == "week" else ("day", DAY)
     sources = _read_sources(page, request, name, span)
     pause = sources.pauses.get(name)
     now = timezone.now()
@@ -181,8 +178,8 @@ def show_name(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         resume=RESUME_JOB.is_allowed(request) and _url(request, "resume-job", name),
         buttons=list(_buttons(request, name, is_paused=pause is not None)),
         states=_links_to_states(request, name, sources),
-        completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
-        dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
+        completed=_url(request, "changelist", name, status="completed", since=since),
+        dead=_url(request, "changelist", name, status="dead", since=since),
         errors=has_permission(request.user, "django_pgjobs.view_jobattempt")
         and admin_url(request, "jobattempt", "errors", job=name),
         **sources.context(),

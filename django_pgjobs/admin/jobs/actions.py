@@ -27,11 +27,12 @@ from ...monitoring.jobs.restarts import warn_of_restart
 from ...monitoring.jobs.steps import find_wait, steps_of
 from ...operations import actions
 from ...operations.access.actors import User, has_permission
+from ...operations.access.tenants import tenant_scope
 from ...operations.actions.cancellations import cancel_with_children
 from ...operations.actions.cloning import CLONE_JOB, clone
 from ...operations.actions.inspections import VIEW_PAYLOAD, start_inspection
 from ...operations.actions.priorities import prioritize
-from ...operations.actions.rescheduling import RESCHEDULE_JOB, replay_workflow, reschedule
+from ...operations.actions.rescheduling import RESCHEDULE_JOB, replay_workflows, reschedule
 from ...operations.dependents import describe_dependents
 from ...operations.filters import ChosenJobs
 from ...producer.handles.enqueued import get_job
@@ -44,8 +45,10 @@ from ..common.edits import ChangeFormMixin
 from ..common.fields import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation
+from ..confirmations.bulk_forms import skip_hooks_field
 from .clone_form import CloneForm
 from .model_admins import JOB_ACTIONS
+from .relatives import find_clones
 from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
@@ -213,6 +216,9 @@ class _RedriveAction(JobAction):
         paragraphs = list(self.paragraphs)
         order_warning = warn_of_order(is_grouped=job.group_key is not None)
         paragraphs += filter(None, [*describe_retry(job), order_warning])
+        if clones := find_clones(job, tenant_scope(request.user)):
+            numbers = ", ".join(f"#{clone}" for clone in clones)
+            paragraphs.append(_("It was cloned as:") + f" {numbers}.")
         if find_repeated_failure(job) is None:
             return Explanation(paragraphs)
         url = admin_url(request, job._meta.model_name, "act-redrive-from", job.pk)
@@ -253,10 +259,11 @@ class _StopAction(JobAction):
 
 
 class _CancelAction(_StopAction):
-    """Also offers to cancel the children of a workflow."""
+    """Also offers to skip failure hooks, and to cancel the children of a workflow."""
 
     def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
         form = self.form(data)
+        form.fields["skip_hooks"] = skip_hooks_field()
         if steps_of(job).exists():
             label = _("Also cancel the jobs that it has enqueued")
             form.fields["children"] = forms.BooleanField(label=label, required=False)
@@ -360,7 +367,7 @@ def redrive_result(job: BaseJob, result: actions.Redrive) -> Result:
 
 
 def _run_now(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    if replay_workflow(user, job.pk, **data):
+    if replay_workflows(user, [job.pk], **data).rescheduled:
         return Result(_("The workflow is now due to be replayed."), job.pk)
     return _reschedule(user, job, data)
 
@@ -375,7 +382,7 @@ def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     cancel = cancel_with_children if data.get("children") else actions.cancel
-    result = cancel(user, [job.pk], reason=data["reason"])
+    result = cancel(user, [job.pk], reason=data["reason"], skip_hooks=data["skip_hooks"])
     if job.pk in result.requested:
         return Result(_("The worker has been asked to stop the job."), job.pk)
     return Result(_("The job was cancelled.") if result.cancelled else "", job.pk)

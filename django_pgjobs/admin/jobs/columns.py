@@ -38,14 +38,7 @@ from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
-from ..common.markup import (
-    NONE,
-    distance,
-    error_location,
-    short_class_name,
-    shorten,
-    time_with_tooltip,
-)
+from ..common import markup
 from .facts import RowDetails, is_unusual
 from .lists import STATE_DESCRIPTIONS, State, WorkflowState, list_state
 
@@ -135,7 +128,7 @@ def error_text(source: CompletedJob | JobAttempt, *, shows_payloads: bool) -> st
     """Return the error class, plus the first line of the message if the user may see it."""
     message = display_message(source.error_message) if shows_payloads else ""
     first = message.strip().partition("\n")[0]
-    return ": ".join(filter(None, (short_class_name(source.error_class), first)))
+    return ": ".join(filter(None, (markup.short_class_name(source.error_class), first)))
 
 
 def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
@@ -173,15 +166,15 @@ def running_for(job: ActiveJob, now: datetime) -> timedelta:
 
 def format_run_time(job: CompletedJob) -> str:
     """Format the duration of a finished job's last attempt."""
-    return duration(job.completed_at - job.locked_at) if job.locked_at else NONE
+    return duration(job.completed_at - job.locked_at) if job.locked_at else markup.NONE
 
 
 def _error(job: ActiveJob | CompletedJob, details: RowDetails) -> SafeString:
     attempt = details.attempts.get(job.pk)
     source = job if isinstance(job, CompletedJob) else attempt
     text = error_text(source, shows_payloads=details.shows_payloads) if source else ""
-    location = error_location(attempt.end_of_traceback) if attempt else ""
-    return format_html("{}<small>{}</small>", shorten(text) or NONE, location)
+    location = markup.error_location(attempt.end_of_traceback) if attempt else ""
+    return format_html("{}<small>{}</small>", markup.shorten(text) or markup.NONE, location)
 
 
 def _attempts(job: ActiveJob | CompletedJob, details: RowDetails) -> str:
@@ -190,7 +183,7 @@ def _attempts(job: ActiveJob | CompletedJob, details: RowDetails) -> str:
 
 def _run_time(job: ActiveJob, details: RowDetails) -> SafeString:
     length = running_for(job, details.now)
-    html = time_with_tooltip(job.locked_at or details.now, duration(length))
+    html = markup.time_with_tooltip(job.locked_at or details.now, duration(length))
     if is_unusual(length, details.usual.get(job.job_name)):
         return format_html('<span class="pg-alarm">{}</span>', html)
     return html
@@ -198,19 +191,19 @@ def _run_time(job: ActiveJob, details: RowDetails) -> SafeString:
 
 def _typical_run_time(job: ActiveJob, details: RowDetails) -> str:
     usual = details.usual.get(job.job_name)
-    return duration(usual.median) if usual else NONE
+    return duration(usual.median) if usual else markup.NONE
 
 
 def _progress(job: ActiveJob, details: RowDetails) -> SafeString:
     text = progress_text(job, shows_payloads=details.shows_payloads)
     if not text:
-        return SafeString(NONE)
-    return format_html("{}<small>{}</small>", progress_bar(job), shorten(text))
+        return SafeString(markup.NONE)
+    return format_html("{}<small>{}</small>", progress_bar(job), markup.shorten(text))
 
 
 def _worker(job: ActiveJob, details: RowDetails) -> SafeString:
     note = _("unresponsive") if job.locked_by in details.unresponsive else ""
-    name = NONE if details.is_limited else job.locked_by or NONE
+    name = markup.NONE if details.is_limited else job.locked_by or markup.NONE
     return format_html("{}<small>{}</small>", name, note)
 
 
@@ -224,30 +217,34 @@ def _gate(job: ActiveJob, details: RowDetails) -> str:
 
 def _starts_in(job: ActiveJob, details: RowDetails) -> str:
     start = details.waits[job.pk].deadline if job.pk in details.waits else job.scheduled_at
-    return distance(start) if start else "–"
+    return markup.distance(start) if start else "–"
+
+
+def _wait_name(job: ActiveJob, details: RowDetails) -> str:
+    return markup.shorten(details.waits[job.pk].name) if job.pk in details.waits else markup.NONE
 
 
 def _waiting_since(job: ActiveJob, details: RowDetails) -> str:
-    return _ago(details.waits[job.pk].started_at) if job.pk in details.waits else NONE
+    return _ago(details.waits[job.pk].started_at) if job.pk in details.waits else markup.NONE
 
 
 def _delay_reason(job: ActiveJob, details: RowDetails) -> str:
     """Say why a job isn't due yet: its wait, its last attempt, or its scheduled time."""
     if wait := details.waits.get(job.pk):
-        return shorten(describe_wait(wait))
+        return markup.shorten(describe_wait(wait))
     attempt = details.attempts.get(job.pk)
     if attempt is None:
         return _("scheduled for later")
     reason = attempt.error_message if details.shows_payloads else None
     if attempt.outcome == "snoozed" and attempt.error_class:
         # The retry of a Celery task.
-        return shorten(error_text(attempt, shows_payloads=details.shows_payloads))
-    return ": ".join(filter(None, (str(attempt.get_outcome_display()), shorten(reason))))
+        return markup.shorten(error_text(attempt, shows_payloads=details.shows_payloads))
+    return ": ".join(filter(None, (str(attempt.get_outcome_display()), markup.shorten(reason))))
 
 
 def _retried_step(job: ActiveJob, details: RowDetails) -> str:
     step = details.step_retries.get(job.pk)
-    return shorten(step.name) if step else NONE
+    return markup.shorten(step.name) if step else markup.NONE
 
 
 def _finished(job: CompletedJob, details: RowDetails) -> SafeString:
@@ -257,7 +254,7 @@ def _finished(job: CompletedJob, details: RowDetails) -> SafeString:
 def _ago(instant: datetime) -> SafeString:
     # The time is markup, so the translated text around it is escaped separately.
     before, _mark, after = _("%(time)s ago").partition("%(time)s")
-    return format_html("{}{}{}", before, distance(instant), after)
+    return format_html("{}{}{}", before, markup.distance(instant), after)
 
 
 def _state_detail(job: ActiveJob | CompletedJob, details: RowDetails) -> str:
@@ -301,7 +298,7 @@ def _state(job: ActiveJob | CompletedJob, details: RowDetails) -> SafeString:
         is_waiting=job.pk in details.waits,
         is_retrying_step=job.pk in details.step_retries,
     )
-    return format_html("{}<small>{}</small>", badge, shorten(_state_detail(job, details)))
+    return format_html("{}<small>{}</small>", badge, markup.shorten(_state_detail(job, details)))
 
 
 _STATE: Final = Column(gettext_lazy("State"), _state)
@@ -327,7 +324,9 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     ),
     JobStatus.PENDING: (
         Column(
-            gettext_lazy("Pending for"), lambda job, details: distance(job.scheduled_at), _NUMBER
+            gettext_lazy("Pending for"),
+            lambda job, details: markup.distance(job.scheduled_at),
+            _NUMBER,
         ),
         Column(gettext_lazy("Waiting because"), _pending_reason),
         Column(gettext_lazy("Priority"), lambda job, details: job.priority, _NUMBER_IF_WIDE),
@@ -335,6 +334,7 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     JobStatus.SCHEDULED: (_STARTS_IN, _DELAY_REASON),
     JobStatus.RETRYABLE: (_STARTS_IN, _DELAY_REASON),
     WorkflowState.WAITING: (
+        Column(gettext_lazy("Wait"), _wait_name, "pg-2"),
         _DELAY_REASON,
         Column(gettext_lazy("Since"), _waiting_since, _NUMBER),
         Column(gettext_lazy("Deadline in"), _starts_in, _NUMBER_IF_WIDE),

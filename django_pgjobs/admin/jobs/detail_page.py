@@ -30,10 +30,10 @@ from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...models.jobs import id_of_completing_job
 from ...monitoring.database.findings import format_number
 from ...monitoring.diagnosis import Condition, diagnose_row
+from ...monitoring.jobs import restarts
 from ...monitoring.jobs.lock_waits import explain_lock_wait
 from ...monitoring.jobs.obstacles import attempts_of
 from ...monitoring.jobs.output import show_output
-from ...monitoring.jobs.restarts import describe_predecessor, warn_of_restart
 from ...monitoring.jobs.tracebacks import Frame, count_frames, own_frames
 from ...monitoring.tenant_keys import tenant_labels_for_jobs
 from ...operations.access.actors import display_message, has_permission
@@ -259,8 +259,9 @@ def _explain_state(
     diagnosis = None
     if job.status not in FINAL and not is_running:
         diagnosis = diagnose_row(job, shows_errors=shows_payloads, tenants=tenants)
-    restart_warning = warn_of_restart(job)
-    reasons = diagnosis.reasons if diagnosis else [*describe_predecessor(job), *restart_warning]
+    restart_warning = restarts.warn_of_restart(job)
+    completion = restarts.describe_predecessor(job) or restarts.describe_late_cancellation(job)
+    reasons = diagnosis.reasons if diagnosis else [*completion, *restart_warning]
     if is_running:
         reasons = _explain_stuck(job, is_limited=tenants is not None)
     conditions = diagnosis.conditions if diagnosis else []

@@ -16,6 +16,7 @@ from django.utils import timezone
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
+from ...models.steps import is_waiting
 from ...operations.access.actors import User
 from ...operations.access.tenants import tenant_scope
 from ...operations.job_names import with_former_names
@@ -29,6 +30,7 @@ PERIODS: Final = {
     "hour": (timedelta(hours=1), _("Last hour")),
     "day": (timedelta(days=1), _("Last 24 hours")),
     "week": (timedelta(days=7), _("Last 7 days")),
+    "month": (timedelta(days=30), _("Last 30 days")),
 }
 
 
@@ -98,16 +100,20 @@ class JobListFilter:
         search: The parsed search text.
         period: How recently a finished job must have finished, or None for any time.
         shows_payloads: The user may see payloads.
+        wait: The name of a wait. Only the list of waiting workflows has one.
     """
 
     columns: dict[str, Any] = field(default_factory=dict)
     search: Search = field(default_factory=Search)
     period: timedelta | None = None
     shows_payloads: bool = False
+    wait: str = ""
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
         jobs = jobs.filter(**with_former_names(self._conditions(jobs.model)))
+        if self.wait:
+            jobs = jobs.filter(is_waiting(name=self.wait))
         return self.search.narrow(jobs, shows_payloads=self.shows_payloads)
 
     def can_match_status(self, status: JobStatus | None) -> bool:
@@ -126,7 +132,8 @@ class JobListFilter:
         lookups.pop("status", None)
         if not (self.search.has_only_columns and lookups.keys() <= _BULK_PARAMETERS.keys()):
             return None
-        return {_BULK_PARAMETERS[lookup]: value for lookup, value in lookups.items()}
+        parameters = {_BULK_PARAMETERS[lookup]: value for lookup, value in lookups.items()}
+        return parameters | {"wait": self.wait} if self.wait else parameters
 
     def _conditions(self, model: type[models.Model]) -> dict[str, Any]:
         """Return the lookups from the form's fields, without those from the search text."""
@@ -147,6 +154,7 @@ class JobFilterForm(forms.Form):
         ),
     )
     status = StatusField()
+    wait = forms.CharField(required=False, strip=False, label=_("Wait"), widget=forms.HiddenInput)
     queue = NameField(required=False, label=_("Queue"))
     job = NameField(required=False, label=_("Job"))
     tenant = TenantField(
@@ -209,6 +217,8 @@ class JobFilterForm(forms.Form):
     @property
     def state(self) -> State | None:
         """The state whose list a valid form asks for, or None for all jobs."""
+        if self.cleaned_data["wait"]:
+            return WorkflowState.WAITING
         return next(
             (state for state in LISTS_BY_STATE if state == self.cleaned_data["status"]), None
         )
@@ -227,4 +237,5 @@ class JobFilterForm(forms.Form):
             search=values["q"],
             period=PERIODS[values["since"]][0] if values["since"] else None,
             shows_payloads=self.shows_payloads,
+            wait=values["wait"],
         )

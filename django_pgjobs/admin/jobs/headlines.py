@@ -259,7 +259,7 @@ def _finished_headline(
         # Another job has done this job's work, so it has no run time.
         return Headline(_("Completed %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     text = _("Completed %(ago)s ago. Took %(time)s.") % values
-    return Headline(text, [_at(job.completed_at), *_describe_usual_time(usual)])
+    return Headline(text, [*reasons, _at(job.completed_at), *_describe_usual_time(usual)])
 
 
 def _describe_usual_time(usual: UsualTime | None) -> list[str]:

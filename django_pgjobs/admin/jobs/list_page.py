@@ -23,27 +23,21 @@ from django.utils.http import urlencode
 from django.utils.text import Truncator
 
 from ...models.steps import JobStep
+from ...monitoring.jobs.steps import count_waits, has_id_in
 from ...monitoring.tenant_keys import tenant_labels_for_jobs
 from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, JobStatus
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ExtraPagesAdmin, may_see_payloads
+from ..common.fields import form_errors
 from ..common.links import admin_url, is_on_site, optional_url
 from ..common.tenancy import shows_tenants
 from ..common.timeouts import cached_with_timeout, with_timeout
-from ..confirmations.bulk import (
-    CANCEL,
-    MOVE,
-    PURGE_FINISHED,
-    PURGE_UNFINISHED,
-    REDRIVE,
-    RESCHEDULE,
-    BulkConfirmation,
-)
+from ..confirmations import bulk
 from ..confirmations.bulk_forms import LIST_PARAMETER
 from .columns import COLUMNS, Column, preview_arguments
-from .counts import Count, count_jobs
+from .counts import COUNTED_AT_MOST, Count, count_jobs
 from .export import export_jobs
 from .facts import RowDetails, read_row_details
 from .filters import JobFilterForm, JobListFilter
@@ -64,7 +58,10 @@ from .tables import visible_jobs
 #: Jobs per page.
 PAGE: Final = 100
 
-_FILTERS: Final = ("q", "queue", "job", "tenant", "since")
+_FILTERS: Final = ("q", "queue", "job", "tenant", "since", "wait")
+
+#: The most wait names that the list of waiting workflows offers.
+_WAITS_SHOWN: Final = 20
 
 TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
@@ -93,6 +90,7 @@ _BULK_BUTTON_LABELS: Final = {
         gettext_lazy("Reschedule all %(count)s…"),
     ),
     "retry": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
+    "replay": (gettext_lazy("Replay selected…"), gettext_lazy("Replay all %(count)s…")),
     "move": (gettext_lazy("Move selected…"), gettext_lazy("Move all %(count)s…")),
     "purge": (gettext_lazy("Delete selected…"), gettext_lazy("Delete all %(count)s…")),
 }
@@ -138,7 +136,7 @@ def show_jobs(
     shows_payloads = may_see_payloads(request)
     is_tenant_restricted = tenant_scope(request.user) is not None
     form = JobFilterForm(request.GET, shows_payloads=shows_payloads, user=request.user)
-    error_message = _error_text(form)
+    error_message = form_errors(form)
     # Without a valid form there is no filter, and no jobs are read.
     state = None if error_message else form.state
     job_filter = None if error_message else form.wanted
@@ -159,10 +157,16 @@ def show_jobs(
     all_matches = result.jobs if result and result.next is None and not position else None
     counts = _count_by_state(request, jobs, job_filter, state, all_matches) if job_filter else {}
     tabs = list(_tabs(request, jobs, counts, state))
+    wait_tabs = []
+    wait_counts = {}
+    if job_filter and state == WorkflowState.WAITING:
+        wait_counts = _count_by_wait(request, jobs, job_filter)
+        wait_tabs = list(_wait_tabs(request, wait_counts, job_filter.wait))
     buttons = []
     is_filter_inexact = False
     if state and job_filter:
-        buttons = _offer_bulk_buttons(request, state, job_filter, counts, all_matches)
+        count = wait_counts.get(job_filter.wait) if job_filter.wait else counts.get(state)
+        buttons = _offer_bulk_buttons(request, state, job_filter, counts, all_matches, count=count)
         is_filter_inexact = job_filter.as_bulk_parameters(LISTS_BY_STATE[state].model) is None
     shown_page = result or Page(jobs=[], next=None, is_cut=False)
     # What the cells show besides a job's own row, such as its last error.
@@ -181,6 +185,7 @@ def show_jobs(
         problem=error_message,
         notes=notes,
         tabs=tabs,
+        wait_tabs=wait_tabs,
         blocked_url=_blocked_url(request, counts) if state == JobStatus.FAILED else None,
         state=state and state.label,
         order_label=_order_label(request, state),
@@ -210,10 +215,6 @@ def read_page_in_time(
     return with_timeout(read) or with_timeout(partial(read, is_short=True))
 
 
-def _error_text(form: JobFilterForm) -> str:
-    return " ".join(str(text) for errors in form.errors.values() for text in errors)
-
-
 def _count_by_state(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
@@ -233,7 +234,7 @@ def _count_by_state(
 
     def count_tabs() -> dict[str, Count]:
         return {
-            name: _count_tab(job_list, jobs[job_list.model], job_filter)
+            name: _count_tab(job_list, jobs[job_list.model], replace(job_filter, wait=""))
             for name, job_list in lists.items()
         }
 
@@ -241,7 +242,7 @@ def _count_by_state(
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
         return cached_with_timeout(request, count_tabs, "counts", key) or {}
-    if all_matches is None:
+    if all_matches is None or job_filter.wait:
         return {}
     if current:
         return {str(current): Count(len(all_matches))}
@@ -274,20 +275,48 @@ def _count_tab(
     return count_jobs(first_column.order(rows_from_index), belongs_to_tab)
 
 
+def _count_by_wait(
+    request: HttpRequest, jobs: dict[Any, models.QuerySet[Any]], job_filter: JobListFilter
+) -> dict[str, Count]:
+    """Count the matching workflows at the most common waits, among a limited number of rows."""
+    job_list = LISTS_BY_STATE[WorkflowState.WAITING]
+    if job_list.model not in jobs:
+        return {}
+    visible = jobs[job_list.model]
+
+    def count() -> dict[str, Count]:
+        not_due = visible.filter(**job_list.index_condition).order_by("scheduled_at").values("pk")
+        examined = visible.filter(has_id_in(not_due[:COUNTED_AT_MOST]))
+        is_cut = not_due[COUNTED_AT_MOST:].exists()
+        waits = count_waits(replace(job_filter, wait="").narrow(examined))
+        return {name: Count(number, is_cut) for name, number in waits[:_WAITS_SHOWN]}
+
+    key = (request.user.pk, request.build_absolute_uri())
+    return cached_with_timeout(request, count, "waits", key) or {}
+
+
+def _wait_tabs(request: HttpRequest, counts: dict[str, Count], current: str) -> Iterator[Tab]:
+    link = partial(_query_string, request, status=WorkflowState.WAITING.value)
+    yield Tab(label=_("Any wait"), url=link(wait=None), count=None, is_current=not current)
+    for name in dict.fromkeys(filter(None, (*counts, current))):
+        count = str(counts[name]) if name in counts else None
+        yield Tab(label=name, url=link(wait=name), count=count, is_current=name == current)
+
+
 def _tabs(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
     counts: dict[str, Count],
     current: State | None,
 ) -> Iterator[Tab]:
-    all_url = _query_string(request, status=None)
+    all_url = _query_string(request, status=None, wait=None)
     yield Tab(label=_("All"), url=all_url, count=None, is_current=current is None)
     for state, job_list in LISTS_BY_STATE.items():
         is_unused = state not in {current, *ALWAYS_SHOWN} and counts.get(str(state)) == Count(0)
         if job_list.model in jobs and state is not None and not is_unused:
             yield Tab(
                 label=state.label.capitalize(),
-                url=_query_string(request, status=state.value),
+                url=_query_string(request, status=state.value, wait=None),
                 count=str(counts[str(state)]) if str(state) in counts else None,
                 is_current=state == current,
                 meaning=STATE_DESCRIPTIONS[state],
@@ -338,7 +367,7 @@ def job_rows(
 def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
     """Return whether a table of jobs gets a column with a retry button for each dead one."""
     dead = next((job for job in jobs if job.status == JobStatus.DEAD), None)
-    if dead is None or not REDRIVE.is_allowed(request):
+    if dead is None or not bulk.REDRIVE.is_allowed(request):
         return False
     return bool(optional_url(request, "completedjob", "act-redrive", dead.pk))
 
@@ -373,24 +402,30 @@ def _offer_bulk_buttons(
     job_filter: JobListFilter,
     counts: dict[str, Count],
     all_matches: list[Any] | None,
+    *,
+    count: Count | None,
 ) -> list[BulkButtons]:
     """Return the bulk actions that the user may take on a tab's jobs, most likely first.
 
     Each covers exactly the jobs that the list has. ``all_matches`` are those jobs, or None if they
-    don't fit on the page.
+    don't fit on the page. ``count`` is their number, if they were counted.
     """
     model = "completedjob" if state in FINAL else "activejob"
-    count = counts.get(state) if all_matches is None else Count(len(all_matches))
+    if all_matches is not None:
+        count = Count(len(all_matches))
     can_match = job_filter.can_match_status(LISTS_BY_STATE[state].status)
     if count == Count(0) or not can_match or not is_on_site(request, model):
         return []
-    selection = _select_all(state, job_filter, counts, all_matches)
+    by_status = _select_by_status(state, job_filter)
+    selection = _select_all(state, by_status, counts, all_matches)
     way_back = {LIST_PARAMETER: request.GET.urlencode()}
-    query = selection and urlencode(selection | way_back, doseq=True)
     buttons = []
     for action in _actions_for(state):
         if action.is_allowed(request):
-            is_retry = action is RESCHEDULE and state in _RETRYING
+            # A replay skips the other jobs with this status, so it needs no exact selection.
+            covered = selection or (by_status if action is bulk.REPLAY else None)
+            query = covered and urlencode(covered | way_back, doseq=True)
+            is_retry = action is bulk.RESCHEDULE and state in _RETRYING
             label, label_of_all = _BULK_BUTTON_LABELS["retry" if is_retry else action.name]
             url = admin_url(request, model, action.name)
             buttons.append(
@@ -399,23 +434,28 @@ def _offer_bulk_buttons(
                     address=url,
                     label_of_all=label_of_all % {"count": count or ""},
                     address_of_all=f"{url}?{query}" if query else None,
-                    is_primary=is_retry or action is REDRIVE,
+                    is_primary=is_retry or action is bulk.REDRIVE,
                 )
             )
     return buttons
 
 
+def _select_by_status(state: State, job_filter: JobListFilter) -> dict[str, Any] | None:
+    """Return a tab's status and filter as parameters, if a bulk action has them all."""
+    job_list = LISTS_BY_STATE[state]
+    parameters = job_filter.as_bulk_parameters(job_list.model)
+    return None if parameters is None else {"status": str(job_list.status)} | parameters
+
+
 def _select_all(
     state: State,
-    job_filter: JobListFilter,
+    by_status: dict[str, Any] | None,
     counts: dict[str, Count],
     all_matches: list[Any] | None,
 ) -> dict[str, Any] | None:
     """Return the parameters that select a tab's jobs: its filter if possible, or else the ids."""
-    job_list = LISTS_BY_STATE[state]
-    parameters = job_filter.as_bulk_parameters(job_list.model)
-    if parameters is not None and _is_alone_in_status(state, counts):
-        return {"status": str(job_list.status)} | parameters
+    if by_status and ("wait" in by_status or _is_alone_in_status(state, counts)):
+        return by_status
     return {"id": [job.pk for job in all_matches]} if all_matches else None
 
 
@@ -434,15 +474,15 @@ def _is_alone_in_status(state: State, counts: dict[str, Count]) -> bool:
     return state == JobStatus.RETRYABLE and not JobStep.objects.exists()
 
 
-def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
+def _actions_for(state: State) -> tuple[bulk.BulkConfirmation, ...]:
     if state == JobStatus.COMPLETED:
         return ()
     if state in FINAL:
-        return REDRIVE, PURGE_FINISHED
+        return bulk.REDRIVE, bulk.PURGE_FINISHED
     if state == JobStatus.RUNNING:
-        return (CANCEL,)
+        return (bulk.CANCEL,)
     if state == WorkflowState.WAITING:
-        return CANCEL, MOVE, PURGE_UNFINISHED
+        return bulk.CANCEL, bulk.REPLAY, bulk.MOVE, bulk.PURGE_UNFINISHED
     if state in _RETRYING:
-        return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED
-    return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED
+        return bulk.RESCHEDULE, bulk.CANCEL, bulk.MOVE, bulk.PURGE_UNFINISHED
+    return bulk.CANCEL, bulk.RESCHEDULE, bulk.MOVE, bulk.PURGE_UNFINISHED

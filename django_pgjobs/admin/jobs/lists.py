@@ -226,7 +226,7 @@ UNFINISHED: Final = (
 )
 
 FINISHED: Final = tuple(
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("newest first"), status)
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("last enqueued first"), status)
     for status in (JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED)
 )
 
@@ -257,6 +257,6 @@ FAILED_BEFORE: Final = JobList(
 
 #: Both tables, for a search.
 WHOLE_TABLE_LISTS: Final = (
-    JobList(ActiveJob, _NEWEST, _("newest first")),
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("newest first")),
+    JobList(ActiveJob, _NEWEST, _("last enqueued first")),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("last enqueued first")),
 )

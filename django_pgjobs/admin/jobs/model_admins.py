@@ -75,19 +75,11 @@ class JobAdmin(ReadOnlyAdmin):
         ]
         return [*actions, *super().get_urls()]
 
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
+    def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Show the list of all jobs."""
         return views.job_list.show_jobs(self, request)
 
-    def change_view(
-        self,
-        request: HttpRequest,
-        object_id: str,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
-    ) -> HttpResponse:
+    def change_view(self, request: HttpRequest, object_id: str, *args: Any, **kwargs: Any) -> Any:
         """Show a job. Its row cannot be edited."""
         if request.method == "POST":
             raise PermissionDenied
@@ -114,12 +106,15 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     pages: ClassVar[Any] = {
         "cancel": lambda: views.bulk.CANCEL.view,
         "reschedule": lambda: views.bulk.RESCHEDULE.view,
+        "replay": lambda: views.bulk.REPLAY.view,
         "move": lambda: views.bulk.MOVE.view,
         "purge": lambda: views.bulk.PURGE_UNFINISHED.view,
         "names": lambda: views.name_pages.show_names,
         "name": lambda: views.name_pages.show_name,
         "pause-job": lambda: views.name_actions.PAUSE_JOB.view,
+        "change-pause-job": lambda: views.name_actions.CHANGE_PAUSE.view,
         "resume-job": lambda: views.name_actions.RESUME_JOB.view,
+        "problems": lambda: _count_problems,
         "enqueue": lambda: views.name_actions.ENQUEUE.view,
     }
     private_fields = ("payload", "meta", "inspection")
@@ -131,11 +126,6 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     @property
     def direct_actions(self) -> dict[str, DirectAction]:
         return {"cancel_jobs": DirectAction(views.actions.CANCEL_JOB, views.actions.cancel)}
-
-    def get_urls(self) -> list[URLPattern]:
-        """Add the URL of the problem count."""
-        view = self._guarded(lambda: _count_problems)
-        return [path("problems/", view, name=f"{self._url_prefix}_problems"), *super().get_urls()]
 
 
 @admin.register(CompletedJob)

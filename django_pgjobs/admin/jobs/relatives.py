@@ -16,6 +16,7 @@ from django.utils.safestring import SafeString, mark_safe
 from ...conf import get_connection
 from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
 from ...models.internal import JobDependency
+from ...models.jobs import BaseJob
 from ...schema.job_meta import SCHEDULE
 from ...states import JobStatus
 from ...store.gates.chains import ChainLink, list_chain
@@ -80,7 +81,7 @@ def find_schedule(
     return rows.filter(name=name, tenant_id=job.tenant_id).only("name").first()
 
 
-def find_clones(job: ActiveJob | CompletedJob, tenants: frozenset[int] | None) -> list[int]:
+def find_clones(job: BaseJob, tenants: frozenset[int] | None) -> list[int]:
     """Return the newest clones of a dead or cancelled job, whose work a retry would repeat.
 
     ``tenants`` are those that the user may see; None means all. A clone may have another tenant.

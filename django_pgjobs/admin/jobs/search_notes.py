@@ -45,7 +45,7 @@ def explain_empty(request: HttpRequest, form: JobFilterForm, tables: dict[Any, A
         notes.append(Note(_("Searched for: %(terms)s.") % {"terms": text}))
     if filters := list(_describe_filters(form)):
         notes.append(Note(_("Searched only in: %(filters)s.") % {"filters": "; ".join(filters)}))
-        unfiltered = replace(form.wanted, columns={}, period=None)
+        unfiltered = replace(form.wanted, columns={}, period=None, wait="")
         if parts and (jobs := _find_first_match(tables, unfiltered)):
             text = _("Job #%(id)d (%(state)s) matches, but is outside this list.")
             (state,) = find_states(jobs[:1])
@@ -76,7 +76,7 @@ def _describe_filters(form: JobFilterForm) -> Iterator[str]:
     values = form.cleaned_data
     if form.state:
         yield _("State") + f": {form.state.label}"
-    for name in ("queue", "job", "tenant", "since"):
+    for name in ("queue", "job", "tenant", "since", "wait"):
         if values[name] not in {"", None}:
             value = PERIODS[values[name]][1] if name == "since" else values[name]
             yield f"{form[name].label}: {value}"

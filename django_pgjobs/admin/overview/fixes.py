@@ -20,8 +20,7 @@ from django.utils import timezone
 
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...monitoring.status.causes import MORE
-from ...monitoring.status.health import DEAD_WITHIN
-from ...monitoring.status.problems import Problem, Subject
+from ...monitoring.status.problems import DEAD_WITHIN, Problem, Subject
 from ...monitoring.status.remedies import Action, Remedy
 from ...monitoring.wait_reasons import Obstacle, Reason
 from ...operations.access.actors import has_permission
@@ -98,6 +97,7 @@ _SUBJECT_PAGES: Final[Mapping[Subject, _SubjectPage]] = {
     Subject.LIMIT: _SubjectPage(gettext_lazy("View limit"), "limit", "change"),
     Subject.EXPIRED_JOBS: _SubjectPage(gettext_lazy("View jobs"), "completedjob", "changelist"),
     Subject.CANCELLED_JOB: _SubjectPage(gettext_lazy("View job"), "completedjob", "change"),
+    Subject.DEAD_JOB: _SubjectPage(gettext_lazy("View job"), "completedjob", "change"),
     Subject.AWAITED_MESSAGE: _SubjectPage(gettext_lazy("View job"), "activejob", "change"),
 }
 
@@ -294,9 +294,9 @@ def _delete_button(problem: Problem, request: HttpRequest) -> Fix | None:
     is_dead = problem.subject == Subject.DEAD_JOBS
     if not (is_dead and problem.name and has_permission(request.user, PURGE_JOB)):
         return None
-    # Jobs with another name can have the same fingerprint.
-    query = _filter_of_dead_or_expired(problem, request) | {"job": problem.job_name}
-    url = optional_url(request, "completedjob", "purge", **query)
+    url = optional_url(
+        request, "completedjob", "purge", **_filter_of_dead_or_expired(problem, request)
+    )
     return Fix(_("Delete jobs") + "…", url) if url else None
 
 
@@ -306,7 +306,8 @@ def _filter_of_dead_or_expired(problem: Problem, request: HttpRequest) -> dict[s
     query = {"status": "dead", "fingerprint": problem.name, "since": since}
     if problem.subject == Subject.EXPIRED_JOBS:
         query |= {"status": "cancelled", "fingerprint": EXPIRED_FINGERPRINT, "queue": problem.name}
-    if problem.error_classes:
+    else:
+        # Jobs with another name can have the same fingerprint.
         query |= {"job": problem.job_name, "error_classes": problem.error_classes}
     # The filter must match the jobs that the problem counts. Webhooks that failed because of a
     # customer's endpoint are counted only for a user who is limited to some tenants.
@@ -361,11 +362,17 @@ def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
         Subject.FAILING_JOBS: {"status": retrying.value, "job": problem.name},
         Subject.PAUSED_JOB: {"status": "blocked", "job": problem.name},
         Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
-        Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
+        Subject.DEAD_JOBS: {
+            "status": "dead",
+            "job": problem.job_name,
+            "q": problem.name and f"fingerprint:{problem.name}",
+            "since": "day",
+        },
         Subject.EXPIRED_JOBS: {
             "status": "cancelled",
             "queue": problem.name,
             "q": f"fingerprint:{EXPIRED_FINGERPRINT}",
+            "since": "day",
         },
     }.get(problem.subject, {})
     return Fix(str(label), admin_url(request, model, page, *path_args, **query))

@@ -21,8 +21,7 @@ from ...conf import get_connection, get_settings, get_shards
 from ...models import BulkAct
 from ...models.internal import AlertState
 from ...monitoring.alerts.ledger import Ledger
-from ...monitoring.status.health import DEAD_WITHIN
-from ...monitoring.status.problems import COUNT_AT_MOST, Problem, format_job_count
+from ...monitoring.status.problems import COUNT_AT_MOST, DEAD_WITHIN, Problem, format_job_count
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...operations.bulk.requests import requested_filter
@@ -135,7 +134,7 @@ def read_dead_webhooks(request: HttpRequest) -> list[DeadWebhooks]:
     read = partial(count_dead_webhooks, get_connection(), within=DEAD_WITHIN, most=COUNT_AT_MOST)
     if not (count := cached_with_timeout(request, read, "dead webhooks")):
         return []
-    url = admin_url(request, "completedjob", "changelist", status="dead", job=EVENT_JOBS[0])
+    url = admin_url(request, "completedjob", status="dead", job=EVENT_JOBS[0], since="day")
     shard = settings.database if settings.shards else ""
     return [DeadWebhooks(shard, format_job_count(count), with_shard(url, settings.database))]
 

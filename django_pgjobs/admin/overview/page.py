@@ -50,15 +50,9 @@ from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, WEEK
 from ..jobs.lists import WorkflowState
 from ..queues.rows import QueueFigures, queue_rows, read_figures
+from . import holds
 from .activity import read_activity
 from .fixes import Fix, fix_for, is_visible, job_name_to_pause
-from .holds import (
-    HealthDataWithHolds,
-    describe_holds,
-    read_with_holds,
-    tenant_of_hold,
-    visible_holds,
-)
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules, read_schedule_tenant_labels
 from .notices import Redrive, is_heartbeat_withheld, read_dead_webhooks, read_redrives
@@ -73,7 +67,7 @@ class _ShardStatus(NamedTuple):
     """A shard's problems, which are None after a timeout, and its health data."""
 
     problems: list[Problem] | None
-    health: HealthDataWithHolds | None = None
+    health: holds.HealthDataWithHolds | None = None
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
@@ -93,16 +87,16 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     names = _read_tenant_labels(request, problems, context["health"])
     return context | {
         "problems": [(problem.labeled(names), fix) for problem, fix in context["problems"]],
-        "holds": describe_holds(request, context["health"], problems, names),
+        "holds": holds.describe_holds(request, context["health"], problems, names),
     }
 
 
 def _read_tenant_labels(
-    request: HttpRequest, problems: list[Problem], health: HealthDataWithHolds | None
+    request: HttpRequest, problems: list[Problem], health: holds.HealthDataWithHolds | None
 ) -> dict[int, str]:
     """Return the names or keys of the tenants of problems and holds, with one query for keys."""
     tenants = find_hashed_tenants(problems, health)
-    tenants.update(filter(None, map(tenant_of_hold, visible_holds(request, health))))
+    tenants.update(filter(None, map(holds.tenant_of_hold, holds.visible_holds(request, health))))
     if not tenants:
         return {}
     return with_timeout(lambda: visible_tenant_labels(request, (), tenants)) or {}
@@ -300,11 +294,11 @@ def _full_context(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_health(write_problem: Problem | None) -> HealthDataWithHolds:
+def _read_health(write_problem: Problem | None) -> holds.HealthDataWithHolds:
     mode: ServerMode = "writable" if write_problem is None else "read_only"
     wrapper = get_connection()
     with wrapper.wrap_database_errors:
-        return read_with_holds(wrapper.connection, get_settings(), mode)
+        return holds.read_with_holds(wrapper.connection, get_settings(), mode)
 
 
 def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:

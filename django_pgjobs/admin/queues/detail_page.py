@@ -76,8 +76,7 @@ class PendingRow:
 
 def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpResponse:
     """Show a queue, whether or not it has a row. A POST saves its settings."""
-    if not page.has_view_permission(request):
-        raise PermissionDenied
+    page.require_view(request)
     config = page.get_object(request, name)
     if config is None:
         if queue_problems(name):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from typing import Any, ClassVar
 
 from django import forms
@@ -49,19 +48,14 @@ class QueueForm(ChangeFormMixin, forms.ModelForm):  # type: ignore[type-arg]
             "priority_aging": forms.TextInput({"placeholder": gettext_lazy("strict order")}),
         }
 
-    def clean_target(self) -> timedelta | None:
-        return self._checked("target")
-
-    def clean_priority_aging(self) -> timedelta | None:
-        return self._checked("priority_aging")
-
-    def _checked(self, name: str) -> timedelta | None:
-        time: timedelta | None = self.cleaned_data[name]
-        if time is not None and not views.queues.SHORTEST <= time <= views.queues.LONGEST:
-            raise forms.ValidationError(
-                _("Enter a duration from 1 millisecond to 1,000 years, or leave this empty.")
-            )
-        return time
+    def clean(self) -> None:
+        for name in QueueForm.Meta.fields:
+            time = self.cleaned_data.get(name)
+            if time is not None and not views.queues.SHORTEST <= time <= views.queues.LONGEST:
+                text = _(
+                    "Enter a duration from 1 millisecond to 1,000 years, or leave this empty."
+                )
+                self.add_error(name, text)
 
 
 @admin.register(QueueConfig)
@@ -116,20 +110,14 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
             # If it left this method, Django would roll back the change on the page's shard.
             report_outage(request, error)
 
-    def add_view(
-        self, request: HttpRequest, form_url: str = "", extra_context: dict[str, Any] | None = None
-    ) -> HttpResponse:
+    def add_view(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Pause the posted ``queue_name`` without a confirmation, or show the pause page."""
         if "queue_name" in request.POST:
             return views.queue_pauses.pause_directly(self, request)
         return views.queue_pauses.PAUSE.view(self, request)
 
     def changeform_view(
-        self,
-        request: HttpRequest,
-        object_id: str | None = None,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
     ) -> HttpResponse:
         """Show a queue, whether or not it has a row."""
         name = unquote(object_id or "")

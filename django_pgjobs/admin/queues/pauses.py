@@ -12,37 +12,36 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDi
 
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
-from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...monitoring.status.problems import COUNT_AT_MOST, format_job_count
 from ...operations import actions
-from ...operations.access.actors import User
 from ...operations.actions.queues import change_pause
-from ...shards import on_shard
 from ...store.monitoring.queues import QueueState, read_queues
 from ...store.monitoring.statistics import read_history
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ConfigAdmin, ExtraPagesAdmin, reason_field
 from ..common.edits import ChangeFormMixin
-from ..common.fields import PauseEndField
-from ..common.links import admin_url, overview_url
+from ..common.fields import PauseEndField, form_errors
+from ..common.links import admin_url
 from ..common.shards import ask_available_shards, shard_down_message
-from ..confirmations.base import Confirmation, ReasonForm
+from ..confirmations.base import ReasonForm, SettingConfirmation, describe_pause
+from ..job_names.actions import PauseJobForm
 from ..jobs.filters import suggested_queues
 
 
 class ResumeForm(ReasonForm):
     """The queue to resume, and an optional reason."""
 
-    queue = forms.CharField(label=gettext_lazy("Queue"), max_length=63)
+    queue = forms.CharField(
+        label=gettext_lazy("Queue"),
+        max_length=63,
+        widget=forms.TextInput({"list": "pg-suggestions"}),
+    )
 
 
-class PauseForm(ResumeForm):
+class PauseForm(PauseJobForm, ResumeForm):
     """The queue to pause, for how long, and a required reason."""
-
-    reason = reason_field(required=True)
-    until = PauseEndField()
 
 
 class PauseEndForm(ChangeFormMixin, forms.Form):
@@ -52,7 +51,7 @@ class PauseEndForm(ChangeFormMixin, forms.Form):
     reason = reason_field(required=False)
 
 
-class QueueConfirmation(Confirmation[str]):
+class QueueConfirmation(SettingConfirmation[str]):
     """Confirms an action on the queue that the parameter ``queue`` names. It needs no row."""
 
     def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
@@ -69,33 +68,12 @@ class QueueConfirmation(Confirmation[str]):
             messages.warning(request, shard_down_message(alias))
         return {
             "parents": (),
-            "back": overview_url(request),
             "name": name,
+            "config": _find_pause(name),
             "pending": sum(state.pending for state, _rate in shards.values()),
             "running": sum(state.running for state, _rate in shards.values()),
             "rate": sum(rate for _state, rate in shards.values()),
         }
-
-    def perform(
-        self, page: ExtraPagesAdmin, request: HttpRequest, name: str, form: forms.Form
-    ) -> HttpResponse | None:
-        try:
-            return self.apply(page, request, **form.cleaned_data)
-        except OperationError as error:
-            form.add_error("queue", str(error))
-            return None
-
-    def apply(self, page: ExtraPagesAdmin, request: HttpRequest, **data: Any) -> HttpResponse:
-        """Run the operation on all shards, report the result, and redirect to the overview."""
-        with on_shard(None):
-            has_changed, text = self.run(request.user, data)
-        level = messages.SUCCESS if has_changed else messages.WARNING
-        page.message_user(request, text % {"queue": data["queue"]}, level)
-        return HttpResponseRedirect(overview_url(request))
-
-    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
-        """Run the operation. Return whether it changed the queue, and a message template."""
-        raise NotImplementedError
 
 
 class _Pause(QueueConfirmation):
@@ -103,11 +81,14 @@ class _Pause(QueueConfirmation):
         # Ask again for a name that is invalid.
         name = "" if queue_problems(name) else name
         context = super().describe(page, request, name)
+        effects = _effects(context["running"], context["pending"], context["rate"])
+        change = admin_url(request, "queueconfig", "change-pause", queue=name)
         return context | {
+            "alternative": context["config"] and {"label": _("Change end"), "url": change},
             "title": _("Pause queue %(queue)s?") % {"queue": name} if name else self.label,
             "button": _("Pause queue"),
-            "effects": list(_effects(context["running"], context["pending"], context["rate"])),
-            "queues": suggested_queues(request.user),
+            "effects": describe_pause(context["config"]) or " ".join(effects),
+            "suggestions": suggested_queues(request.user),
         }
 
     def perform(
@@ -122,10 +103,10 @@ class _Pause(QueueConfirmation):
             page.message_user(request, text, messages.WARNING)
         return response
 
-    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
-        if actions.pause(user, data["queue"], reason=data["reason"], until=data["until"]):
-            return True, _("Queue %(queue)s is paused.")
-        return False, _("Queue %(queue)s is already paused.")
+    def run(self, request: HttpRequest, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if actions.pause(request.user, data["queue"], reason=data["reason"], until=data["until"]):
+            return True, _("Queue %(queue)s is paused.") % data
+        return False, describe_pause(_find_pause(data["queue"]), is_refused=True)
 
 
 class _Resume(QueueConfirmation):
@@ -133,16 +114,15 @@ class _Resume(QueueConfirmation):
         return super().describe(page, request, name) | {
             "title": _("Resume queue %(queue)s?") % {"queue": name},
             "button": _("Resume queue"),
-            "config": QueueConfig.objects.filter(pk=name.replace("\x00", ""), paused=True).first(),
         }
 
-    def run(self, user: User, data: dict[str, Any]) -> tuple[bool, str]:
-        if actions.resume(user, data["queue"], reason=data["reason"]):
-            return True, _("Queue %(queue)s was resumed.")
-        return False, _("Queue %(queue)s is not paused.")
+    def run(self, request: HttpRequest, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if actions.resume(request.user, data["queue"], reason=data["reason"]):
+            return True, _("Queue %(queue)s was resumed.") % data
+        return False, _("Queue %(queue)s is not paused.") % data
 
 
-class _ChangePause(Confirmation[QueueConfig]):
+class _ChangePause(SettingConfirmation[QueueConfig]):
     """Changes the end of the pause of the queue in ``?queue=``."""
 
     def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
@@ -164,16 +144,15 @@ class _ChangePause(Confirmation[QueueConfig]):
         return {
             "title": _("Change the pause of queue %(queue)s?") % {"queue": queue.pk},
             "button": _("Save"),
-            "back": admin_url(request, "queueconfig", "change", queue.pk),
         }
 
-    def perform(
-        self, page: ExtraPagesAdmin, request: HttpRequest, queue: QueueConfig, form: forms.Form
-    ) -> HttpResponse:
-        with on_shard(None):
-            change_pause(request.user, queue.pk, **form.cleaned_data)
-        page.message_user(request, _("Saved."), messages.SUCCESS)
-        return HttpResponseRedirect(admin_url(request, "queueconfig", "change", queue.pk))
+    def run(
+        self, request: HttpRequest, queue: QueueConfig, data: dict[str, Any]
+    ) -> tuple[bool, str]:
+        return change_pause(request.user, queue.pk, **data), _("Saved.")
+
+    def back(self, request: HttpRequest, queue: QueueConfig) -> str:
+        return admin_url(request, "queueconfig", "change", queue.pk)
 
 
 CHANGE_PAUSE: Final = _ChangePause(permission=actions.PAUSE_QUEUE)
@@ -195,11 +174,16 @@ def pause_directly(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     if not PAUSE.is_allowed(request):
         raise PermissionDenied
     name = request.POST["queue_name"].strip()
-    try:
-        return PAUSE.apply(page, request, queue=name, reason="", until=None)
-    except OperationError as error:
-        page.message_user(request, str(error), messages.ERROR)
-        return PAUSE.view(page, request)
+    form = PauseForm({"queue": name})
+    form.fields["reason"].required = False
+    if form.is_valid() and (response := PAUSE.perform(page, request, name, form)):
+        return response
+    page.message_user(request, form_errors(form), messages.ERROR)
+    return PAUSE.view(page, request)
+
+
+def _find_pause(name: str) -> QueueConfig | None:
+    return QueueConfig.objects.filter(pk=name.replace("\x00", ""), paused=True).first()
 
 
 def _read_queue(name: str) -> tuple[QueueState, float]:

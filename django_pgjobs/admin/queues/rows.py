@@ -138,7 +138,7 @@ def queue_row(state: QueueState, figures: QueueFigures, request: HttpRequest) ->
         pending=admin_url(request, "activejob", status="pending", queue=name),
         running=admin_url(request, "activejob", status="running", queue=name),
         retried=admin_url(request, "activejob", status="failed", queue=name),
-        dead_url=admin_url(request, "activejob", status="dead", queue=name),
+        dead_url=admin_url(request, "activejob", status="dead", queue=name, since="hour"),
         switch=admin_url(
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name
         ),

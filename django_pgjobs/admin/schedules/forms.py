@@ -47,6 +47,7 @@ from ...exceptions import (
 from ...models import CronSchedule
 from ...operations.access.actors import Actor
 from ...operations.access.tenants import find_forbidden_tenant
+from ...operations.known_names import full_job_name
 from ...operations.schedules.schedule_columns import (
     decrypted_payload,
     encrypted_columns,
@@ -149,14 +150,17 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             "jitter": ShortDurationField,
             "expires": ShortDurationField,
         }
-        widgets: ClassVar[Any] = {"payload": forms.Textarea({"rows": 8, "cols": 60})}
+        widgets: ClassVar[Any] = {
+            "payload": forms.Textarea({"rows": 8, "cols": 60}),
+            "job_name": AdminTextInputWidget({"list": "pg-suggestions"}),
+        }
         help_texts: ClassVar[Any] = {
             "cron_expression": gettext_lazy(
                 "Minute, hour, day of month, month and day of week, such as 30 6 * * 1-5. "
                 "Or an interval, such as @every 90 minutes."
             ),
             "timezone": gettext_lazy("The time zone of the expression, such as Europe/Vienna."),
-            "job_name": gettext_lazy("The name of a registered job."),
+            "job_name": gettext_lazy("A job's full or short name."),
             "payload": gettext_lazy('The job\'s arguments as a JSON object, such as {"days": 7}.'),
         }
 
@@ -204,7 +208,11 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         return _validate_name(self.cleaned_data["name"])
 
     def clean_job_name(self) -> str:
-        return _validate_name(self.cleaned_data["job_name"])
+        name = _validate_name(self.cleaned_data["job_name"])
+        try:
+            return name if name == self.instance.job_name else full_job_name(name)
+        except OperationError as error:
+            raise ValidationError(str(error)) from None
 
     def clean_tenant_id(self) -> int:
         return with_entered_key(self.cleaned_data["tenant_id"], str(self["tenant_id"].data))

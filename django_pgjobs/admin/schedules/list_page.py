@@ -36,7 +36,7 @@ from ...store.monitoring.lists import RunRow, list_runs
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin
-from ..common.charts import SPARKLINE_HEIGHT
+from ..common.charts import SPARKLINE_HEIGHT, Sparkline
 from ..common.pagers import Paged, Pager, search_text
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
@@ -80,13 +80,9 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class RunChart:
-    """One bar per run, the latest on the right. See ``charts.Sparkline`` for the paths."""
+class RunChart(Sparkline):
+    """One bar per run, the latest on the right."""
 
-    width: int
-    axis: str
-    up: str
-    down: str
     label: str
 
 
@@ -116,8 +112,6 @@ class ScheduleSummary:
 
 def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict[str, Any]:
     """Return a page of the schedules that match the request's search and state."""
-    if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
-        rows = rows.filter(enabled=enabled == "1")
     if text := search_text(request):
         rows = rows.filter(_matching(rows, text))
     state = next((name for name in _STATES if name == request.GET.get("state")), "")
@@ -207,9 +201,9 @@ def _summarize_schedule(
     is_firing = is_active(schedule)
     due_at: datetime | None = schedule.next_run_at if is_firing else None
     is_late = due_at is not None and due_at < timezone.now() - _LATE_AFTER
-    if due_at is not None and not is_late and due_at <= timezone.now():
-        # After an edit, the row has the time of the edit until maintenance has checked it.
-        due_at = next(iter(_list_times(schedule, 1, due_at - timedelta.resolution)), None)
+    if is_firing and not is_late and (since := due_at or timezone.now()) <= timezone.now():
+        # Until maintenance has checked it, a row has the time of its edit, or none if it is new.
+        due_at = next(iter(_list_times(schedule, 1, since - timedelta.resolution)), None)
     further = "" if due_at is None else _format_further_times(schedule, due_at)
     return ScheduleSummary(
         schedule,

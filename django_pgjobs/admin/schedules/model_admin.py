@@ -18,6 +18,7 @@ from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
 from ...conf import get_connection
+from ...definitions.registry import registry
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...monitoring.durations import duration, local_time
@@ -105,7 +106,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def render_change_form(
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> Any:
-        """Hide the tenant field on a site without tenants."""
+        """Suggest the declared jobs, and hide the tenant field on a site without tenants."""
+        context["suggestions"] = sorted(job.name for job in registry if not job.is_foreign)
         form = context["adminform"].form
         is_unused = "tenant_id" in form.fields and form["tenant_id"].value() in {0, "0"}
         if is_unused and not views.tenancy.shows_tenants(request):
@@ -245,7 +247,12 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             # A paused schedule has no next run. A trigger handles the other changes.
             obj.active_since = Now()
             obj.next_run_at = None
+        # The form shows the keys in jsonb's order, so unchanged arguments keep the stored one.
+        stored = type(obj).objects.using(obj._state.db).filter(pk=obj.pk)
+        is_same = change and obj.payload == stored.values_list("payload", flat=True).first()
         super().save_model(request, obj, form, change)
+        if not is_same:
+            views.schedule_columns.keep_key_order(obj, obj.payload)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
         for warning in [

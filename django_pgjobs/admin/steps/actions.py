@@ -17,7 +17,7 @@ from ...monitoring.jobs.steps import steps_of
 from ...operations.access.actors import User
 from ...operations.actions import REDRIVE_JOB
 from ...operations.actions.steps import MESSAGE_JOB, redrive_from_step, send_message
-from ...states import FINAL, JobStatus
+from ...states import JobStatus
 from ...utils.parsing import ParseError
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
@@ -132,7 +132,7 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 SEND: Final[StepAction] = StepAction(
     label=gettext_lazy("Send message"),
     permission=MESSAGE_JOB,
-    statuses=frozenset(JobStatus) - FINAL,
+    statuses=frozenset(JobStatus) - {JobStatus.COMPLETED, JobStatus.CANCELLED},
     run=_send,
     form=MessageForm,
     paragraphs=(

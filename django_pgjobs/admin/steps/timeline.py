@@ -45,6 +45,7 @@ _KINDS: Final = {
     "receive": gettext_lazy("message"),
     "job": gettext_lazy("job #%(id)s"),
     "batch": gettext_lazy("batch #%(id)s"),
+    "patch": "",
 }
 
 

@@ -15,8 +15,14 @@ from django.http import HttpRequest
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.steps import JobStep
 from ...monitoring.jobs import repairs
-from ...monitoring.jobs.steps import find_failed_step, find_step_retries, find_wait
+from ...monitoring.jobs.steps import (
+    find_failed_step,
+    find_step_retries,
+    find_wait,
+    unread_messages,
+)
 from ...states import JobStatus
+from ...utils.translation import gettext as _
 from ..common.pagers import Paged
 from ..jobs.headlines import Headline, step_retry_headline, wait_headline
 from ..jobs.lists import State, list_state
@@ -108,4 +114,6 @@ def read_workflow(request: HttpRequest, job: ActiveJob | CompletedJob) -> Workfl
         notes.append(repairs.explain_repeated_failure(job, repeated_failure))
     if job.status != JobStatus.COMPLETED:
         notes += repairs.warn_of_repeats(job)
+    elif unread_messages(job).exists():
+        notes.append(_("It has completed without receiving the messages that are marked unread."))
     return Workflow(job, rows, repeated_failure=repeated_failure, notes=notes)

@@ -38,6 +38,7 @@ from ...store.connections.bounded import wait_for_notifications
 from ...store.connections.lending import borrow_instead_of
 from ...store.connections.sessions import Session, SessionOptions, connect_separately
 from ...store.connections.stateless import may_listen
+from ...store.outage_log import Outage
 from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -71,9 +72,9 @@ def bus_settings() -> PgJobsSettings:
 
 
 def pack(message: Any, exchange: str, routing_key: str, *, is_urgent: bool = True) -> BusMessage:
-    """Serialize a message, and encrypt it if there is a key: it may quote a task's arguments."""
+    """Serialize a message. Encrypt it if the site encrypts: it may quote a task's arguments."""
     stored = {"message": json.dumps(message)}
-    if bus_settings().encryption_keys:
+    if bus_settings().uses_encryption:
         stored = encrypt_arguments(stored, ["message"], job_name=exchange, tenant_id=0)
     return BusMessage(exchange, routing_key or "", json.dumps(stored), is_urgent)
 
@@ -172,8 +173,6 @@ class _OnDemandThread:
 
     def _run(self) -> None:
         """Repeat ``_step`` on this thread's own session, until it has been idle for a while."""
-        from ...worker.outages import Outage  # noqa: PLC0415
-
         settings = bus_settings()
         worked_at = monotonic()
         alias = settings.database

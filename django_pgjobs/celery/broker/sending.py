@@ -17,9 +17,10 @@ from django.db import Error, ProgrammingError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
 
-from ...arguments.task_arguments import positional_names
+from ...arguments.task_arguments import PARAMETERS, positional_names
 from ...conf import get_settings, get_shards
 from ...definitions.definition import JobDefinition
+from ...definitions.privacy.encryption import has_encrypted
 from ...exceptions import EnqueueError
 from ...handler.context import running_job
 from ...handler.persistence import is_in_transaction
@@ -119,8 +120,10 @@ class OutgoingMessage:
         if stamps := read_stamp_hashes(headers):
             meta[STAMPS] = stamps
         arguments = self._pack(claims)
-        _warn_of_secrets(arguments)
-        return new_job(_sending_definition(headers["task"]), options, arguments, meta)
+        job = new_job(_sending_definition(headers["task"]), options, arguments, meta)
+        if not has_encrypted(job.payload):
+            _warn_of_secrets(arguments)
+        return job
 
     def _pack(self, claims: int) -> dict[str, Any]:
         """Return the job's two arguments: the message's body, and the rest as its envelope.
@@ -220,11 +223,14 @@ def _warn_of_secrets(arguments: dict[str, Any]) -> None:
     conf = get_settings()
     if conf.secrets == "allow" or conf.encrypt or (call := read_call(arguments)) is None:
         return
+    if (name := find_secret_argument(call, _find_parameters(call.name))) is not None:
+        warn_of_secret(call.name, name)
+
+
+def _find_parameters(name: str) -> list[str]:
     # Look up the task for its parameter names, but only if Celery has already finalized the app.
     # Reading app.tasks would finalize it, and our registry would import every task module.
-    task = current_app.tasks.get(call.name) if current_app.finalized else None
-    if (name := find_secret_argument(call, _positional_parameters(task))) is not None:
-        warn_of_secret(call.name, name)
+    return _positional_parameters(current_app.tasks.get(name) if current_app.finalized else None)
 
 
 @lru_cache(maxsize=4096)
@@ -293,11 +299,11 @@ def _is_in_transaction() -> bool:
     return is_open and not any(map(is_in_test, in_use))
 
 
-def _refuse_to_run(*, envelope: str, body: str) -> None:
-    raise EnqueueError("This definition is only for sending a task.")
-
-
 # A producer needs only the name, so send_task() works without the task's code.
 @lru_cache(maxsize=4096)
 def _sending_definition(name: str) -> TaskDefinition:
-    return TaskDefinition(name=name, function=_refuse_to_run, max_attempts=MAX_ATTEMPTS)
+    def handler(*, envelope: str, body: str) -> None:
+        raise EnqueueError("This definition is only for sending a task.")
+
+    vars(handler)[PARAMETERS] = partial(_find_parameters, name)
+    return TaskDefinition(name=name, function=handler, max_attempts=MAX_ATTEMPTS)

@@ -37,7 +37,7 @@ _INSTEAD: Final = {
     "routing_key": "Use queue=… instead.",
     "serializer": "Remove it: arguments are always stored as JSON.",
     "soft_time_limit": "Use @job(timeout=…).",
-    "task_id": "Use using(idempotency_key=…).enqueue(…).",
+    "task_id": "Use using(unique_key=…).enqueue(…).",
     "time_limit": "Use @job(timeout=…).",
 }
 _SUPPORTED_OPTIONS: Final = "countdown, eta, expires, queue, priority, headers"

@@ -27,6 +27,7 @@ from ...conf import get_settings
 from ...definitions.pools import PROCESSES
 from ...handler.context import set_running_job
 from ...handler.stderr import with_stderr
+from ...outcomes import ERRORS_AND_OUTCOMES
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob
@@ -129,7 +130,7 @@ class Assignment(NamedTuple):
                 run.is_requeued = run.error.requeue and run.task.acks_late
             # This raises unless the job has succeeded.
             run.finish()
-        except Exception as error:
+        except ERRORS_AND_OUTCOMES as error:
             return RunReport(tracer_result, _ending_for_error(attempt, run, error, tracer_result))
         finally:
             set_running_job(None)
@@ -144,7 +145,7 @@ class Assignment(NamedTuple):
 
 
 def _ending_for_error(
-    attempt: Attempt, run: TaskRun, error: Exception, tracer_result: Any
+    attempt: Attempt, run: TaskRun, error: BaseException, tracer_result: Any
 ) -> UnsuccessfulEnding:
     """Turn the exception that has ended a run into the outcome of its job."""
     attempt.definition = _cached_definition(run.task)

@@ -74,7 +74,7 @@ class Handover:
         """Whether the task may run without a Request."""
         return internals.has_custom_strategy(self.task)
 
-    def fail(self, error: Exception, *, is_final: bool) -> None:
+    def fail(self, error: BaseException, *, is_final: bool) -> None:
         """End with an error. If Celery has stored it as final, the job isn't retried."""
         if is_final:
             mark_final_error(self.attempt.context, error)

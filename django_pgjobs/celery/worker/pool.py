@@ -32,7 +32,9 @@ from celery.concurrency import prefork
 from celery.utils.functional import noop
 
 from ...definitions.privacy.encryption import ENCRYPTED_MARK
+from ...definitions.privacy.removal import clean_arguments
 from ...exceptions import UndecodablePayload
+from ...outcomes import ERRORS_AND_OUTCOMES
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob
@@ -200,7 +202,7 @@ class CeleryPool:
         try:
             decode(definition, attempt)
             envelope, body = self._open_message(task, attempt)
-        except Exception as error:
+        except ERRORS_AND_OUTCOMES as error:
             self._end(attempt, classify(attempt, error))
             return True
         handover = Handover(attempt, definition, task, envelope, partial(self._end, attempt))
@@ -305,6 +307,9 @@ class CeleryPool:
         if handover and handover.started_at:
             attempt.seconds = monotonic() - handover.started_at
             self._load.run_time.note(attempt.seconds)
+        if isinstance(outcome, Success):
+            job = attempt.job
+            outcome.cleaned_arguments = clean_arguments(job.payload, job.meta, attempt.definition)
         end_from_outside([attempt], lambda _: outcome)
         self.wake()
 

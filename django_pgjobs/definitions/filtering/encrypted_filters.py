@@ -30,7 +30,8 @@ from ..definition import JobDefinition
 from ..django_tasks import DjangoTaskDefinition
 from ..files import FILE
 from ..privacy.encryption import ENCRYPTED
-from ..privacy.protection import names_to_encrypt
+from ..privacy.protection import names_in_keys, names_to_encrypt
+from ..privacy.removal import encrypts_secrets, is_secret_name
 from ..registry import registry
 from .default_filters import compile_with_defaults
 from .task_filters import compile_for_tasks, find_jobs, find_tasks
@@ -56,7 +57,7 @@ def compile_guarded(
 
     def compile_lookup(variant: Any) -> Any:
         sql, params = as_postgresql(variant, compiler, connection)
-        if not (names and get_settings().encryption_keys):
+        if not names:
             return sql, params
         return _null_if_encrypted(sql, params, compiler.compile(column), names)
 
@@ -116,8 +117,7 @@ def _refuse_if_unreadable(
     if not job_names:
         refuse_unnamed_tasks(name, rows)
     refuse_celery_tasks(name, jobs)
-    if get_settings().encryption_keys:
-        _refuse_if_encrypted(name, job_names, rows)
+    _refuse_if_encrypted(name, job_names, rows)
     refuse_files(name, jobs, rows)
     refuse_older_versions(name, jobs, rows)
 
@@ -243,8 +243,12 @@ def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None
     else:
         jobs = [job for job in registry if name in job.signature.parameters]
     by_default = get_settings().encrypt
-    encrypting = (job for job in jobs if names_to_encrypt(job, [name], by_default=by_default))
-    return next(encrypting, None)
+    for job in jobs:
+        is_secret = is_secret_name(name, job.redact) and name not in names_in_keys(job)
+        is_automatic = is_secret and encrypts_secrets(job)
+        if is_automatic or names_to_encrypt(job, [name], by_default=by_default):
+            return job
+    return None
 
 
 def _select_rows(model: Any, conditions: list[Any], compiler: SQLCompiler) -> QuerySet[Any]:

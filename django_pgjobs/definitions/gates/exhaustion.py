@@ -46,16 +46,3 @@ class LimitExhausted(Snooze):
 
     def __reduce__(self) -> tuple[Any, Any]:
         return type(self), (self.limit_name, self.delay)
-
-
-def find_limit_exhausted(error: BaseException) -> LimitExhausted | None:
-    """Return ``error`` if it is a LimitExhausted, and otherwise None.
-
-    An exception group counts if all its members do. The one with the longest delay is returned.
-    """
-    if isinstance(error, BaseExceptionGroup):
-        members = [find_limit_exhausted(member) for member in error.exceptions]
-        if not all(members):
-            return None
-        return max(filter(None, members), key=lambda exhaustion: exhaustion.delay)
-    return error if isinstance(error, LimitExhausted) else None

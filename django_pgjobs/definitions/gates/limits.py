@@ -12,6 +12,7 @@ from typing import Any, Final
 from ...exceptions import InvalidHandler
 from ...schema.gate_names import LIMIT
 from ...store.gates import admission
+from ...utils.decimals import own_arithmetic
 from ...utils.parsing import make_plain, short_repr
 from .keys import decoded, normalize_names, shared_key
 
@@ -90,8 +91,9 @@ class Limit:
         if not isinstance(self.cost, str):
             return self.cost
         try:
-            cost = Decimal(str(decoded(arguments[self.cost])))
-            return ceil(min(max(cost, Decimal(0)), Decimal(_MAX_INTEGER)))
+            with own_arithmetic():
+                cost = Decimal(str(decoded(arguments[self.cost])))
+                return ceil(min(max(cost, Decimal(0)), Decimal(_MAX_INTEGER)))
         except InvalidOperation:
             return 1
 

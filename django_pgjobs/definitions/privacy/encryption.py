@@ -4,7 +4,9 @@ An encrypted argument is stored as ``{"$encrypted": ["5f1c09ab", "gAAAA…"]}``:
 token. Fernet has no associated data, so a token copied into another job would decrypt there. To
 prevent that, the tenant, job name and argument name are encrypted with the value and verified.
 
-The first key in ``PGJOBS["ENCRYPTION_KEYS"]`` encrypts. All of them can decrypt.
+A mail's content and an argument with a password are encrypted without any declaration. Such a
+token is *automatic*: it doesn't cause the job's other values to be encrypted. Its plaintext, which
+is JSON, ends in a space, so that only a holder of the key can set or remove that mark.
 
 A *token* is Fernet's ciphertext, and its *owner* is the job name inside it. A *hook* is an
 ``on_failure`` job. It inherits the payload of the job that failed, so it may read that job's
@@ -18,9 +20,7 @@ import os
 from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import cache
-from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from django.core.exceptions import ImproperlyConfigured
 
@@ -28,16 +28,14 @@ from ...arguments.dict_order import read_key_order, restore_order
 from ...arguments.guards import unguard_payload
 from ...arguments.payloads import decode_payload, decode_stored, encode
 from ...arguments.safe_text import restore_safe_text
-from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...schema.job_meta import OLDER_JOB, SAFE_TEXT
 from ..files import FILE_MARK, read_files, referenced_files
 from ..hook_arguments import upcast_for_hook
 from ..registry import registry
+from .keys import list_key_ids, load_keys
 
 if TYPE_CHECKING:
-    from cryptography.fernet import Fernet
-
     from ...models import CronSchedule
     from ...models.jobs import BaseJob
 
@@ -51,23 +49,40 @@ ENCRYPTED_MARK: Final = f'"{ENCRYPTED}"'
 #: Matches a key id and a token as PostgreSQL prints them.
 CIPHERTEXT: Final = '"[0-9a-f]{8}", "gAAAA[^"]*"'
 
+_AUTOMATIC: Final = b" "
+
+
+class _Plaintext(NamedTuple):
+    """What a token holds."""
+
+    tenant_id: int
+    owner: str
+    name: str
+    value: Any
+    is_automatic: bool
+
 
 def encrypt_arguments(
-    arguments: Mapping[str, Any], names: Iterable[str], *, job_name: str, tenant_id: int
+    arguments: Mapping[str, Any],
+    names: Iterable[str],
+    *,
+    job_name: str,
+    tenant_id: int,
+    is_automatic: bool = False,
 ) -> dict[str, Any]:
     """Return the encoded arguments with those in ``names`` encrypted with the first key."""
-    keys = _fernets(get_settings().encryption_keys)
+    keys = load_keys()
     if not keys:
         raise ImproperlyConfigured(
-            f"{job_name} encrypts its arguments, but PGJOBS['ENCRYPTION_KEYS'] is empty. "
-            "Generate a key with manage.py pgjobs_encrypt --new-key."
+            f"A value of {job_name} must be encrypted, but this process has no key. Give it the "
+            "site's SECRET_KEY, or set PGJOBS['ENCRYPTION_KEYS'] in all processes."
         )
     key_id, fernet = next(iter(keys.items()))
     encrypted = {}
     for name in names:
         if name in arguments:
             plaintext = encode([tenant_id, job_name, name, arguments[name]])
-            token = fernet.encrypt(plaintext.encode()).decode()
+            token = fernet.encrypt(plaintext.encode() + _AUTOMATIC * is_automatic).decode()
             encrypted[name] = {ENCRYPTED: [key_id, token]}
     return {**arguments, **encrypted}
 
@@ -100,12 +115,17 @@ def decrypt_for_search(arguments: Any, *, job_name: str, tenant_id: int) -> Any:
     decrypted = dict(unguard_payload(arguments))
     for name, value in decrypted.items():
         if _is_encrypted(value):
-            _owner, decrypted[name] = _decrypt_token(value, name, job_name, tenant_id)
+            decrypted[name] = _decrypt_token(value, name, job_name, tenant_id).value
     return decrypted
 
 
 def reencrypt_arguments(
-    arguments: Mapping[str, Any], names: Iterable[str], *, job_name: str, tenant_id: int
+    arguments: Mapping[str, Any],
+    names: Iterable[str],
+    *,
+    job_name: str,
+    tenant_id: int,
+    new_tenant_id: int | None = None,
 ) -> dict[str, Any]:
     """Like ``encrypt_arguments``, for arguments that may be encrypted already.
 
@@ -113,15 +133,33 @@ def reencrypt_arguments(
     """
     encrypted = dict(arguments)
     for name in names:
-        owner = job_name
-        value = arguments[name]
-        if _is_encrypted(value):
-            owner, value = _decrypt_token(value, name, job_name, tenant_id)
-        new_owner = job_name if _may_read(owner, job_name) else owner
+        plain = _Plaintext(tenant_id, job_name, name, arguments[name], is_automatic=False)
+        if _is_encrypted(plain.value):
+            plain = _decrypt_token(plain.value, name, job_name, tenant_id)
         encrypted |= encrypt_arguments(
-            {name: value}, [name], job_name=new_owner, tenant_id=tenant_id
+            {name: plain.value},
+            [name],
+            job_name=job_name if _may_read(plain.owner, job_name) else plain.owner,
+            tenant_id=tenant_id if new_tenant_id is None else new_tenant_id,
+            is_automatic=plain.is_automatic,
         )
     return encrypted
+
+
+def decrypt_automatic(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values of the automatic tokens that this process can read, by name."""
+    values = {}
+    for name in encrypted_names(arguments):
+        with suppress(EncryptionKeyMissing, UndecodablePayload):
+            plain = _open(arguments[name], name)
+            if plain.is_automatic and plain.name == name:
+                values[name] = plain.value
+    return values
+
+
+def declared_names(arguments: Mapping[str, Any]) -> set[str]:
+    """Return the names of the encrypted arguments, except for automatic ones."""
+    return encrypted_names(arguments).difference(decrypt_automatic(arguments))
 
 
 def decrypt_for_keys(payload: str, names: Iterable[str], *, job_name: str, tenant_id: int) -> str:
@@ -228,11 +266,6 @@ def key_ids_in(arguments: Mapping[str, Any]) -> set[str]:
     return {_split_token(arguments[name][ENCRYPTED])[0] for name in encrypted_names(arguments)}
 
 
-def list_key_ids() -> list[str]:
-    """Return the ids of the keys in the settings, in their order."""
-    return list(_fernets(get_settings().encryption_keys))
-
-
 def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
     """Return the names of the arguments that are encrypted."""
     return {name for name, value in unguard_payload(arguments).items() if _is_encrypted(value)}
@@ -245,33 +278,7 @@ def has_encrypted(payload: str) -> bool:
 
 def new_key() -> str:
     """Return a random key for ``PGJOBS["ENCRYPTION_KEYS"]``."""
-    # Not Fernet.generate_key(), because cryptography may not be installed yet.
     return urlsafe_b64encode(os.urandom(32)).decode()
-
-
-def key_problem(keys: Iterable[str]) -> str | None:
-    """Validate ``PGJOBS["ENCRYPTION_KEYS"]``. Return an error message, or None."""
-    try:
-        _fernets(tuple(keys))
-    except ImportError:
-        return 'encryption needs the "crypto" extra: pip install cryptography'
-    except ValueError:
-        return (
-            "each key must be 32 random bytes in base64. Generate one with "
-            "manage.py pgjobs_encrypt --new-key."
-        )
-    return None
-
-
-@cache
-def _fernets(keys: tuple[str, ...]) -> dict[str, Fernet]:
-    """Return a Fernet for each key, by key id."""
-    if not keys:
-        return {}
-    # An optional dependency.
-    from cryptography.fernet import Fernet  # noqa: PLC0415
-
-    return {sha256(key.encode()).hexdigest()[:8]: Fernet(key) for key in keys}
 
 
 def _is_encrypted(value: Any) -> bool:
@@ -280,31 +287,37 @@ def _is_encrypted(value: Any) -> bool:
 
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
     """Decrypt one argument, or raise UndecodablePayload if it belongs to another job."""
-    owner, plain = _decrypt_token(value, name, job_name, tenant_id)
-    if not _may_read(owner, job_name):
-        raise _wrong_owner_error(_describe(name, job_name), name, owner, tenant_id)
+    plain = _decrypt_token(value, name, job_name, tenant_id)
+    if not _may_read(plain.owner, job_name):
+        raise _wrong_owner_error(_describe(name, job_name), plain)
+    return plain.value
+
+
+def _decrypt_token(value: Any, name: str, job_name: str, tenant_id: int) -> _Plaintext:
+    """Decrypt a token, and check its tenant and argument."""
+    what = _describe(name, job_name)
+    plain = _open(value, what)
+    if (plain.tenant_id, plain.name) != (tenant_id, name):
+        raise _wrong_owner_error(what, plain)
     return plain
 
 
-def _decrypt_token(value: Any, name: str, job_name: str, tenant_id: int) -> tuple[str, Any]:
-    """Check a token's tenant and argument, and return its job's name and its value."""
+def _open(value: Any, what: str) -> _Plaintext:
     key_id, token = _split_token(value[ENCRYPTED])
-    fernet = _fernets(get_settings().encryption_keys).get(key_id)
-    what = _describe(name, job_name)
+    fernet = load_keys().get(key_id)
     if fernet is None:
         raise EncryptionKeyMissing(
-            f"{what} is encrypted with key id {key_id!r}, which is "
-            "not in this process's PGJOBS['ENCRYPTION_KEYS']."
+            f"{what} is encrypted with key id {key_id!r}, which is neither in this process's "
+            "PGJOBS['ENCRYPTION_KEYS'] nor derived from its SECRET_KEY."
         )
     from cryptography.fernet import InvalidToken  # noqa: PLC0415
 
     try:
-        tenant, owner, argument, plain = json.loads(fernet.decrypt(token))
+        text = fernet.decrypt(token)
     except InvalidToken:
         raise UndecodablePayload(f"{what} cannot be decrypted because it was changed.") from None
-    if (tenant, argument) != (tenant_id, name):
-        raise _wrong_owner_error(what, argument, owner, tenant)
-    return owner, plain
+    tenant_id, owner, name, plain = json.loads(text)
+    return _Plaintext(tenant_id, owner, name, plain, is_automatic=text.endswith(_AUTOMATIC))
 
 
 def _describe(name: str, job_name: str) -> str:
@@ -313,10 +326,10 @@ def _describe(name: str, job_name: str) -> str:
     return f"The {what} of {job_name}"
 
 
-def _wrong_owner_error(what: str, argument: str, owner: str, tenant: int) -> UndecodablePayload:
+def _wrong_owner_error(what: str, plain: _Plaintext) -> UndecodablePayload:
     return UndecodablePayload(
-        f"{what} cannot be used: it was encrypted for the argument {argument!r} of {owner} and "
-        f"tenant {tenant}."
+        f"{what} cannot be used: it was encrypted for the argument {plain.name!r} of "
+        f"{plain.owner} and tenant {plain.tenant_id}."
     )
 
 

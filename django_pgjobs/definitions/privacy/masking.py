@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain, repeat
 from typing import Any, Final
 
 from ...arguments.codec import Typed
 from ...arguments.secret_values import SECRET_IN_TEXT, find_suspect
-from ...arguments.task_arguments import ARGS, name_arguments
+from ...arguments.task_arguments import ARGS, KWARGS, is_wrapped, name_arguments
+from ..definition import JobDefinition
 from ..django_tasks import positional_values
 from ..hook_arguments import select_redacted
 from ..registry import registry
@@ -44,7 +46,23 @@ def redact_arguments(job_name: str, arguments: Any) -> Any:
     """Replace the arguments that a job lists in ``redact``, or inherits as a failure hook."""
     if not isinstance(arguments, dict) or (definition := registry.load(job_name)) is None:
         return arguments
+    if definition.is_django_task and definition.redact and is_wrapped(arguments):
+        return _redact_call(definition, arguments)
     return arguments | dict.fromkeys(select_redacted(definition, arguments), REDACTED)
+
+
+def _redact_call(task: JobDefinition, stored: dict[str, Any]) -> dict[str, Any]:
+    """Redact the arguments of a Django task in the form in which they are stored."""
+    redacted = dict(stored)
+    if args := positional_values(stored):
+        names = chain(task.task_parameters, repeat(""))
+        redacted[ARGS] = [
+            REDACTED if name in task.redact else value
+            for value, name in zip(args, names, strict=False)
+        ]
+    if isinstance(kwargs := stored.get(KWARGS), dict):
+        redacted[KWARGS] = kwargs | dict.fromkeys(kwargs.keys() & task.redact, REDACTED)
+    return redacted
 
 
 def mask_arguments(job_name: str, arguments: Any) -> Any:

@@ -35,11 +35,11 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     choice = by_default if job.encrypt is None else job.encrypt
     if choice is False:
         return []
-    unencrypted_names = {name for name in names_in_keys(job) if _is_stored_by_name(job, name)}
+    unencrypted_names = names_in_payload_keys(job)
     candidates = [name for name in names if name not in unencrypted_names]
     if choice is True:
         return candidates
-    return select_listed(job, candidates, choice)
+    return select_listed(job, candidates, {*choice, *job.stored_names(choice)})
 
 
 def select_listed(job: JobDefinition, names: Iterable[str], listed: Collection[str]) -> list[str]:
@@ -58,9 +58,10 @@ def select_listed(job: JobDefinition, names: Iterable[str], listed: Collection[s
     ]
 
 
-def _is_stored_by_name(job: JobDefinition, name: str) -> bool:
-    """Return whether an argument has its own key in the payload, unlike that of a Django task."""
-    return job.stored_names([name]) == (name,)
+def names_in_payload_keys(job: JobDefinition, *, has_own_key: bool = False) -> set[str]:
+    """Return those of ``names_in_keys`` that are stored by name, unlike those of a Django task."""
+    names = names_in_keys(job, has_own_key=has_own_key)
+    return {name for name in names if job.stored_names([name]) == (name,)}
 
 
 def explain_unencrypted(job: JobDefinition, name: str, *, by_default: bool) -> str:
@@ -119,9 +120,13 @@ def _takes_any_name(signature: inspect.Signature) -> bool:
     return any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters)
 
 
-def names_in_keys(job: JobDefinition) -> set[str]:
-    """Return the arguments that a job's keys, costs and tenant are derived from."""
+def names_in_keys(job: JobDefinition, *, has_own_key: bool = False) -> set[str]:
+    """Return the arguments that a job's keys, costs and tenant are derived from.
+
+    ``has_own_key`` means that the caller has passed a key, in place of that of all arguments.
+    """
+    unique_names = () if has_own_key and job.has_implied_key else job.unique_by or ()
     limit_names = [name for limit in job.limits for name in limit.arguments]
     breaker_names = job.breaker.by if job.breaker else ()
     tenant_names = [job.tenant_by] if job.tenant_by else []
-    return {*job.group_by, *(job.unique_by or ()), *limit_names, *breaker_names, *tenant_names}
+    return {*job.group_by, *unique_names, *limit_names, *breaker_names, *tenant_names}

@@ -1,11 +1,13 @@
 """Remove passwords and API keys from the arguments and meta that a completed job leaves behind.
 
 Only text is removed: by its name, by its form, or as the password of a URL. The names and forms
-are fewer than those that cause a warning (secret_values.py): a ``page_token`` or a payment's
-``authorization`` is an id, which clones and queries need. ``redact`` alone removes nothing,
+are fewer than those that look like a secret (secret_values.py): a ``page_token`` or a payment's
+``authorization`` is an id, which clones need. ``redact`` alone removes nothing,
 because an erasure must still find personal data.
 
-Dead and cancelled jobs keep everything, since their hooks and redrives run with it.
+Until then, an argument with such text is encrypted automatically. Dead and cancelled jobs keep it
+that way, since their hooks and redrives run with it. An argument that only looks like a secret is
+encrypted too, and stays so.
 """
 
 from __future__ import annotations
@@ -13,14 +15,20 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from ...arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TYPED, split_tag
 from ...arguments.payloads import encode
-from ...arguments.task_arguments import ARGS
+from ...arguments.secret_values import find_secret, find_suspect, is_suspect_text
+from ...arguments.task_arguments import ARGS, name_arguments
 from ...conf import get_settings
 from ...schema.job_meta import DATA, read_meta_entry
+from ...schema.mail_names import EMAIL_JOBS
 from ..registry import registry
+from . import encryption
+from .protection import names_in_payload_keys, names_to_encrypt
 
 if TYPE_CHECKING:
     from ..definition import JobDefinition
@@ -29,7 +37,7 @@ if TYPE_CHECKING:
 REMOVED: Final = "[removed when the job completed]"
 
 #: Occurs in JSON that has that placeholder as a whole string, or as the password of a URL.
-_PLACEHOLDER: Final = re.compile(rf'"{re.escape(REMOVED)}"|:{re.escape(REMOVED)}@')
+_PLACEHOLDER: Final = re.compile(rf'"{re.escape(REMOVED)}\\?"|:{re.escape(REMOVED)}@')
 
 #: The start of a URL up to its host. As for urlsplit(), the password ends at the last "@".
 _URL_WITH_PASSWORD: Final = re.compile(r"\A([A-Za-z][\w+.-]*://[^\s/?#:]*:)[^\s/?#]+@")
@@ -70,6 +78,9 @@ _CREDENTIAL: Final = re.compile(
 )
 _AUTHORIZATION: Final = "authorization"
 
+#: The parts of a Celery message.
+_MESSAGE: Final = ("envelope", "body")
+
 #: The tags whose content is part of the value that has the name.
 _CONTAINER_TAGS: Final = frozenset({*ARRAY_TAGS, INT_KEYS, TYPED, NOTED})
 
@@ -81,18 +92,15 @@ def clean_arguments(
 
     The result is None if there is nothing to remove. Otherwise it is a JSON object, whose
     ``payload`` and ``meta`` each have the entries to replace in that column, if there are any.
+    Its ``tokens`` are the encrypted arguments that those entries may replace.
     """
     if payload == "{}" and meta is None:
         return None
     cleaned: dict[str, Any] = {}
-    # A Celery task is stored as a message, whose parts are text.
-    if definition is None or not definition.is_foreign:
-        parameters = definition.task_parameters if definition else ()
-        redacted = definition.redact if definition else ()
-        if _may_have_secret(payload, parameters, redacted):
-            cleaned["payload"] = _clean_entries(payload, parameters, redacted)
-    if meta is not None and f'"{DATA}"' in meta and _may_have_secret(meta, (), ()):
-        cleaned["meta"] = _clean_entries(encode({DATA: read_meta_entry(meta, DATA)}), (), ())
+    if '"$encrypted"' in payload or _may_have_secret(payload, definition):
+        cleaned = _clean_payload(payload, definition)
+    if meta is not None and f'"{DATA}"' in meta and _may_have_secret(meta, None):
+        cleaned["meta"] = _clean_entries({DATA: read_meta_entry(meta, DATA)}, None)
     if not any(cleaned.values()) or get_settings().secrets == "allow":
         return None
     return encode({column: entries for column, entries in cleaned.items() if entries})
@@ -103,16 +111,57 @@ def clean_arguments_of(job_name: str, payload: str, meta: str | None) -> str | N
     return clean_arguments(payload, meta, registry.peek(job_name))
 
 
+def find_secret_names(payload: str, definition: JobDefinition) -> list[str]:
+    """Return the readable arguments that have a secret or look like one."""
+    if definition.name in EMAIL_JOBS:
+        content = json.loads(payload).get("content")
+        return ["content"] if content and isinstance(content, str) else []
+    may_lose_some = _may_have_secret(payload, definition)
+    # The payload of a task lacks the names of its positional arguments.
+    needs_parsing = definition.is_foreign or _has_suspect_name(*definition.task_parameters)
+    if not (may_lose_some or needs_parsing or is_suspect_text(payload)):
+        return []
+    stored = json.loads(payload)
+    removed = _clean_entries(stored, definition) if may_lose_some else {}
+    if definition.is_foreign:
+        is_suspect = removed or find_secret(payload) or _is_suspect_message(stored, definition)
+        return [name for name in _MESSAGE if is_suspect and isinstance(stored.get(name), str)]
+    return [
+        name
+        for name, value in stored.items()
+        if name in removed or find_suspect(definition.by_name({name: value}))
+    ]
+
+
+def select_automatic_names(
+    secret_names: list[str], definition: JobDefinition, *, has_own_key: bool = False
+) -> list[str]:
+    """Return those of ``find_secret_names`` to encrypt although the job doesn't declare that."""
+    if definition.name in EMAIL_JOBS:
+        return secret_names
+    in_keys = names_in_payload_keys(definition, has_own_key=has_own_key)
+    return [name for name in secret_names if encrypts_secrets(definition) and name not in in_keys]
+
+
+def encrypts_secrets(definition: JobDefinition) -> bool:
+    """Return whether a job's arguments with secrets are encrypted automatically."""
+    return definition.encrypt is not False and get_settings().secrets != "allow"
+
+
 def has_placeholder(payload: str) -> bool:
     """Return whether a secret was removed from some JSON."""
     return _PLACEHOLDER.search(payload) is not None
 
 
-def _may_have_secret(text: str, parameters: Sequence[str], redacted: Collection[str]) -> bool:
-    """Rule out most JSON without parsing it, because this runs for every success."""
-    for name in (*parameters, *redacted):
-        if _is_secret(name, redacted):
-            return True
+def _may_have_secret(text: str, definition: JobDefinition | None) -> bool:
+    """Rule out most JSON without parsing it, because this runs for every enqueue and success."""
+    if definition is not None:
+        for name in (*definition.task_parameters, *definition.redact):
+            if is_secret_name(name, definition.redact):
+                return True
+        if definition.is_foreign:
+            # A Celery task is stored as a message, whose parts are JSON inside text.
+            text = text.replace('\\"', '"')
     for key in _END_OF_KEY.finditer(text):
         name = text[max(key.start() - _LONGEST_NAME, 0) : key.start()]
         if _NAME.search(name) or name.lower().endswith(_AUTHORIZATION):
@@ -122,22 +171,70 @@ def _may_have_secret(text: str, parameters: Sequence[str], redacted: Collection[
     return _SECRET_IN_JSON.search(text) is not None
 
 
-def _clean_entries(
-    text: str, parameters: Sequence[str], redacted: Collection[str]
-) -> dict[str, Any]:
-    """Return the entries of a JSON object that have secrets, without them."""
+def _clean_payload(payload: str, definition: JobDefinition | None) -> dict[str, Any]:
+    """Return ``payload`` and ``tokens``. What remains of an automatic token is not encrypted."""
+    with suppress(RecursionError, ValueError):
+        # SQL can store any JSON as a payload.
+        if isinstance(stored := json.loads(payload), dict):
+            undeclared = dict(stored)
+            if definition is not None:
+                for name in names_to_encrypt(
+                    definition, stored, by_default=get_settings().encrypt
+                ):
+                    del undeclared[name]
+            plain = encryption.decrypt_automatic(undeclared)
+            entries = _clean_entries(stored | plain, definition)
+            tokens = {name: stored[name] for name in entries if name in plain}
+            return {"payload": entries, "tokens": tokens}
+    return {}
+
+
+def _clean_entries(stored: dict[str, Any], definition: JobDefinition | None) -> dict[str, Any]:
+    """Return the entries that have secrets, without them."""
+    parameters = definition.task_parameters if definition else ()
+    redacted = definition.redact if definition else ()
     try:
-        stored = json.loads(text)
+        if definition and definition.is_foreign:
+            return _clean_message(stored, parameters)
         cleaned = {name: _clean(value, name, redacted) for name, value in stored.items()}
         if parameters and ARGS in stored:
             cleaned[ARGS] = _clean_positional(cleaned[ARGS], parameters, redacted)
         return {name: value for name, value in cleaned.items() if value != stored[name]}
-    except (AttributeError, RecursionError, ValueError):
-        # SQL can store any JSON as a payload.
+    except (LookupError, RecursionError, TypeError, ValueError):
+        # It is nested too deeply, or is a message that is encrypted or isn't JSON.
         return {}
 
 
-def _is_secret(name: str, redacted: Collection[str]) -> bool:
+def _clean_message(stored: dict[str, Any], parameters: Sequence[str]) -> dict[str, str]:
+    """Return both parts of a Celery message without their secrets, or nothing if it has none."""
+    envelope = json.loads(stored["envelope"])
+    call = json.loads(stored["body"])
+    args, *rest = (_clean(part, "", ()) for part in call)
+    cleaned = [_clean_positional(args, parameters, ()), *rest]
+    if cleaned == call:
+        return {}
+    # These quote the arguments.
+    envelope["headers"] |= {"argsrepr": "", "kwargsrepr": ""}
+    return {"envelope": json.dumps(envelope), "body": json.dumps(cleaned)}
+
+
+@cache
+def _has_suspect_name(*names: str) -> bool:
+    return find_suspect(dict.fromkeys(names, "…")) is not None
+
+
+def _is_suspect_message(stored: dict[str, Any], definition: JobDefinition) -> bool:
+    """Return whether a Celery message in JSON has an argument that looks like a secret."""
+    try:
+        args, kwargs, embed = json.loads(stored["body"])
+        arguments = (embed or {}) | name_arguments(args, kwargs, definition.task_parameters)
+    except (LookupError, RecursionError, TypeError, ValueError):
+        return False
+    return find_suspect(arguments) is not None
+
+
+def is_secret_name(name: str, redacted: Collection[str]) -> bool:
+    """Return whether text under this name counts as a secret."""
     if name in redacted and name.lower().endswith("token"):
         return True
     return _NAME.search(name) is not None
@@ -150,7 +247,7 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
         return {tag: _clean(content, name, redacted)}
     if isinstance(value, dict):
         # The keys of ``api_keys={"stripe": …}`` only say which secret each text is.
-        is_plural = tag is None and name.lower().endswith("s") and _is_secret(name, redacted)
+        is_plural = tag is None and name.lower().endswith("s") and is_secret_name(name, redacted)
         return {
             key: _clean(part, name if is_plural and isinstance(part, str) else key, redacted)
             for key, part in value.items()
@@ -164,7 +261,7 @@ def _clean(value: Any, name: str, redacted: Collection[str]) -> Any:
     is_directory = name.lower().endswith("pwd") and value.startswith("/")
     is_credential = name.lower().endswith(_AUTHORIZATION) and _CREDENTIAL.fullmatch(value)
     if (
-        (_is_secret(name, redacted) and not is_directory)
+        (is_secret_name(name, redacted) and not is_directory)
         or is_credential
         or _SECRET_VALUE.match(value)
     ):

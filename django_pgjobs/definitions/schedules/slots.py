@@ -27,6 +27,7 @@ from ...schema.job_columns import DECLARED, carried_fields
 from ...schema.job_meta import (
     KEY_ORDER,
     MISSED,
+    RESULT_TOKEN,
     SCHEDULE,
     SLOT,
     TIMEZONE,
@@ -35,6 +36,7 @@ from ...schema.job_meta import (
 )
 from ...store.connections.blocking import read_outside_event_loop
 from ...store.schedules import Firing, find_timezone
+from ...utils.result_ids import new_token
 from ..definition import JobDefinition
 from ..privacy.encryption import decrypt_for_keys, encrypted_names
 from .declaration import Schedule
@@ -150,7 +152,9 @@ def build_firing(
     this process. ``missed`` lists the other scheduled times that this job replaces. ``declared``
     are the schedules in code, which know the order of their dict keys. A row doesn't.
     """
-    meta: dict[str, Any] = {SCHEDULE: schedule_name}
+    may_be_task = definition is None or definition.is_django_task
+    meta: dict[str, Any] = {RESULT_TOKEN: new_token()} if may_be_task else {}
+    meta[SCHEDULE] = schedule_name
     if slot is not None:
         meta[SLOT] = slot.isoformat()
     if timezone is not None:

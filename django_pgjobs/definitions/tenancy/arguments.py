@@ -33,8 +33,10 @@ def tenant_by_problems(job: JobDefinition) -> list[str]:
         return []
     if not isinstance(name, str) or not name:
         return [f"tenant_by must be the name of one argument, not {short_repr(name)}."]
-    if job.parameters is not None and name not in job.parameters:
-        advice = f" {suggest(name, job.parameters)}" if job.parameters else ""
+    parameters = job.call_signature.parameters
+    takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    if name not in parameters and not takes_any:
+        advice = f" {suggest(name, parameters)}" if parameters else ""
         return [f"tenant_by is {name!r}, which is not a parameter of the handler.{advice}"]
     if name in job.redact:
         return [f"redact lists {name!r}, but tenant_by makes it the tenant, which is displayed."]
@@ -48,10 +50,11 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
         InvalidPayload: the argument is missing, or can't be a tenant.
     """
     name = job.tenant_by
-    if name is None or (value := _argument_or_default(job, name, arguments)) is None:
+    if name is None or (value := _argument_or_default(job, name, job.by_name(arguments))) is None:
         return 0
     if isinstance(value, str):
-        tenant = _tenant_from_string(plain(value), parameter_annotation(job.receiver, name))
+        annotation = parameter_annotation(job.annotation_source(name), name)
+        tenant = _tenant_from_string(plain(value), annotation)
     else:
         tenant = tenant_id_with_key(value)
     if not isinstance(tenant, int) or tenant_problems(tenant):
@@ -68,7 +71,7 @@ def hashes_digits(job: JobDefinition) -> bool:
     """Return whether ``tenant_by`` treats "7" as a string to hash, instead of as tenant 7."""
     if job.tenant_by is None:
         return False
-    annotation = parameter_annotation(job.receiver, job.tenant_by)
+    annotation = parameter_annotation(job.annotation_source(job.tenant_by), job.tenant_by)
     return isinstance(_tenant_from_string("7", annotation), HashedTenant)
 
 
@@ -81,7 +84,7 @@ def tenant_after_edit(
         InvalidPayload: the edited argument can't be a tenant.
     """
     name = job.tenant_by
-    if name is None or before.get(name, ...) == after.get(name, ...):
+    if name is None or job.by_name(before).get(name, ...) == job.by_name(after).get(name, ...):
         return tenant
     return tenant_of_arguments(job, after)
 
@@ -90,7 +93,7 @@ def _argument_or_default(job: JobDefinition, name: str, arguments: Mapping[str, 
     if name in arguments:
         value = arguments[name]
         return value.data if isinstance(value, Typed) else value
-    parameter = job.signature.parameters.get(name)
+    parameter = job.call_signature.parameters.get(name)
     if parameter is None or parameter.default is parameter.empty:
         raise InvalidPayload(
             f"{job.name} takes its tenant from the argument {name!r}, which is missing.",

@@ -43,7 +43,7 @@ def key_to_store(tenant: int, job: JobDefinition | None) -> str | None:
 
 def _hides_text_key(job: JobDefinition | None) -> bool:
     if job is None:
-        return bool(get_settings().encryption_keys)
+        return get_settings().uses_encryption
     encrypts = get_settings().encrypt if job.encrypt is None else job.encrypt
     return bool(encrypts) and job.tenant_by is None
 

@@ -29,7 +29,7 @@ def keep_schedule_key(alias: str, name: str, tenant: int, job_name: str) -> None
     # The same text, unless the job encrypts its arguments and the key may be personal data.
     key = key_to_store(tenant, registry.find(job_name))
     # Skip the write if the column hasn't been migrated, or granted to this database role.
-    if key and schedules.may_set_tenant_key(connection):
+    if key and schedules.may_set_column(connection, "tenant_key"):
         schedules.set_tenant_key(connection, name=name, tenant_id=int(tenant), key=key)
 
 

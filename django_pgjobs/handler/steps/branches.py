@@ -7,6 +7,10 @@ call's *outcome* is its result or its exception, and to *deliver* it is to let t
 Each call runs in its own task, so that cancelling its caller doesn't abandon it. The handler gets
 new results one by one, as they are recorded. Stored results and all exceptions are held back until
 no call is running, then delivered in the journal's order, so a race always has the same winner.
+
+A worker may resume a job after several of its waits are over. They end one by one, in the order of
+their events, and only then does a new step begin. So a race has the winner that it would have had
+with a worker that is never late.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
 from ...outcomes import Suspended
@@ -21,8 +26,17 @@ from ...outcomes import Suspended
 T = TypeVar("T")
 
 #: The categories of outcomes, in the order in which the handler gets them. STORED means stored by
-#: an earlier attempt, and DEFERRED_STEP is a new step that has raised Deferred.
-NEW_RESULT, STORED_RESULT, STORED_FAILURE, DEFERRED_STEP, NEW_ERROR, SUSPENSION = range(6)
+#: an earlier attempt. The three in the middle are calls that have raised Deferred.
+(
+    NEW_RESULT,
+    STORED_RESULT,
+    STORED_FAILURE,
+    DEFERRED_WAIT,
+    ENDED_WAIT,
+    DEFERRED_STEP,
+    NEW_ERROR,
+    SUSPENSION,
+) = range(8)
 
 #: Event loop iterations that an outcome needs to pass through nested gathers and task groups.
 _NESTING_ITERATIONS: Final = 16
@@ -32,30 +46,42 @@ call_wrapper: Final = ContextVar[Callable[[Awaitable[Any]], Awaitable[Any]]](
     "pgjobs_call_wrapper", default=lambda call: call
 )
 
-#: Whether a new step may raise Deferred. It is set for the first try of an async call.
-may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
-
 
 class Rank(NamedTuple):
     """An outcome's place in the order of delivery. The lowest rank comes first."""
 
     category: int
     # Outcomes with the same category and turn are delivered together. Each result has its own
-    # turn, and all exceptions have turn 0.
+    # turn, that of an ended wait is the time of its event, and all exceptions have turn 0.
     turn: int = 0
     # The position of the step that has failed.
     position: int = 0
 
 
 class Deferred(BaseException):
-    """Raised by a new step that must wait until the other branches have replayed stored steps."""
+    """Raised by a call that must let others go first. It is made again when its turn has come."""
+
+    def __init__(self, rank: Rank) -> None:
+        self.rank = rank
 
 
-async def deferrable(function: Callable[[], Awaitable[T]]) -> T:
-    """Await a step or a wait, and allow it to raise Deferred."""
-    # Each call has its own task, so this needs no reset.
-    may_defer.set(True)
-    return await function()
+@dataclass(slots=True)
+class Branch:
+    """One call of an async handler, which may be deferred once for each reason.
+
+    Attributes:
+        is_parallel: Another task than the handler's own awaits it.
+        may_defer_start: It has not yet let stored outcomes and waits go before its start.
+        may_defer_end: It is a wait, and has not yet let earlier events go before its end.
+    """
+
+    is_parallel: bool
+    may_defer_start: bool = True
+    may_defer_end: bool = True
+
+
+#: The call that the running task makes, or None in a synchronous one.
+current_branch: Final = ContextVar[Branch | None]("pgjobs_branch", default=None)
 
 
 class Branches:
@@ -63,9 +89,13 @@ class Branches:
 
     Args:
         has_timed_out: Tells whether the job has timed out, so that a cancellation can't wait.
+        count_running_steps: Tells how many calls are in a step's function.
     """
 
-    def __init__(self, has_timed_out: Callable[[], bool]) -> None:
+    def __init__(
+        self, has_timed_out: Callable[[], bool], count_running_steps: Callable[[], int]
+    ) -> None:
+        self._count_running_steps = count_running_steps
         self._has_timed_out = has_timed_out
         self._calls: set[asyncio.Task[Any]] = set()
         self._held_outcomes: dict[asyncio.Future[None], Rank] = {}
@@ -164,10 +194,13 @@ class Branches:
             loop.call_soon(self._deliver, iterations_left - 1)
             return
         first = min(self._held_outcomes.values(), default=None)
-        is_any_call_running = len(self._held_outcomes) < len(self._calls)
+        running = len(self._calls) - len(self._held_outcomes)
+        if first is not None and first.category == ENDED_WAIT:
+            # Its event has come before the end of any step that is still running.
+            running -= self._count_running_steps()
         # Stop if nothing is held, or if the first outcome must wait for a call that is still
         # running. That call's _hold() starts the delivery again.
-        if first is None or (first.category != NEW_RESULT and is_any_call_running):
+        if first is None or (first.category != NEW_RESULT and running > 0):
             self._is_delivering = False
             return
         together = [

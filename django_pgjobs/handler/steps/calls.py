@@ -10,6 +10,7 @@ When the function raises, the first row that applies decides what happens:
 =======================  =========================  ===========================================
 Cause                    Result                     What is counted
 =======================  =========================  ===========================================
+Seen cancellation        The error is raised        No try. A return counts as raising Cancel.
 Outage, timeout, snooze  The error is raised        No try. The worker treats it as in any job.
 Shutdown signal          The job is suspended       A free retry
 Missing migration        The error is raised        A free retry, when the worker requeues it
@@ -41,7 +42,6 @@ from typing import Any, Final, NoReturn
 from asgiref.sync import sync_to_async
 from django.db import Error
 
-from ...definitions.gates.exhaustion import find_limit_exhausted
 from ...definitions.registry import registry
 from ...definitions.retries import (
     Backoff,
@@ -52,7 +52,16 @@ from ...definitions.retries import (
     longest_backoff,
 )
 from ...exceptions import AttemptError, InvalidPayload, LeaseLost, StepError
-from ...outcomes import Cancel, Retry, Snooze, checked_delay, raise_if_outcome
+from ...outcomes import (
+    Cancel,
+    Retry,
+    Snooze,
+    as_error,
+    checked_delay,
+    is_error_or_outcome,
+    raise_if_outcome,
+    without_group,
+)
 from ...store.migrations import find_missing_migration
 from ...store.outages import find_failed_connection, is_unavailable
 from ...store.steps import Step
@@ -95,12 +104,14 @@ class Call:
                 try:
                     if self.atomic:
                         repeat = partial(journal.suspend, step.name, timedelta(0))
-                        function = self._call_and_encode
+                        function = partial(self._call_and_encode, step)
                         finished = records.finish_atomically(step, function, started, repeat)
                         return records.read(finished)
-                    text = self._call_and_encode()
-                except Exception as error:
-                    self._fail(step, error)
+                    text = self._call_and_encode(step)
+                except BaseException as error:
+                    if not is_error_or_outcome(error):
+                        raise
+                    self._fail(step, without_group(error))
                 step = records.finish(step, text, started)
         return records.read(step)
 
@@ -122,10 +133,13 @@ class Call:
                         value = await sync_to_async(self._call)()
                     if isawaitable(value):
                         value = await value
+                    self._raise_if_stopped(step)
                     text = self._encode(value)
                     journal.raise_if_timed_out()
-                except Exception as error:
-                    await sync_to_async(self._fail)(step, error)
+                except BaseException as error:
+                    if not is_error_or_outcome(error):
+                        raise
+                    await sync_to_async(self._fail)(step, without_group(error))
                 step = await _await_shielded(sync_to_async(records.finish)(step, text, started))
         return records.read(step)
 
@@ -133,12 +147,18 @@ class Call:
     def _call(self) -> Any:
         return self.function()
 
-    def _call_and_encode(self) -> str:
+    def _call_and_encode(self, step: Step) -> str:
         """Call the function, and return its encoded result."""
         value = self._call()
         # The function may have swallowed the timeout, and skipped some of its work.
         self.journal.raise_if_timed_out()
+        self._raise_if_stopped(step)
         return self._encode(value)
+
+    def _raise_if_stopped(self, step: Step) -> None:
+        """Raise Cancel if the function saw a cancellation, and so may have left work undone."""
+        if step.name in self.journal.stopped_steps:
+            raise Cancel(f"The job was cancelled during step {step.name!r}.")
 
     def _encode(self, value: Any) -> str:
         """Return the function's result as JSON, or raise StepError if it can't be stored."""
@@ -166,7 +186,7 @@ class Call:
         if step.result is not None:
             return step
         runs_once = self.max_attempts == 1 and not self.atomic
-        return self.journal.start(step, runs_once=runs_once)
+        return self.journal.start(step, runs_once=runs_once, is_atomic=self.atomic)
 
     def _check_retry_options(self) -> None:
         """Raise StepError if ``max_attempts`` or ``backoff`` is invalid."""
@@ -185,7 +205,7 @@ class Call:
             except (TypeError, ValueError) as error:
                 raise StepError(f"Step {short_repr(self.name)} is invalid: {error}") from None
 
-    def _fail(self, step: Step, error: Exception) -> NoReturn:
+    def _fail(self, step: Step, error: BaseException) -> NoReturn:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
         if self._is_unstorable:
@@ -194,11 +214,11 @@ class Call:
                 journal.records.open(step, is_unstorable=True)
         # A step that runs only once has stored its start, which forbids another. If the error is a
         # snooze, clear that, because the function has asked to be called again.
-        journal.forget_start(step, error)
+        step = journal.forget_start(step, error)
+        if step.name in journal.stopped_steps:
+            self._stop(step, error)
         # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
-        # find_limit_exhausted() finds a LimitExhausted even inside an exception group.
-        is_interrupted = isinstance(find_limit_exhausted(error) or error, _INTERRUPTIONS)
-        if self._is_outage(error) or is_interrupted or journal.has_timed_out():
+        if self._is_outage(error) or isinstance(error, _INTERRUPTIONS) or journal.has_timed_out():
             raise error
         # The step may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.records.has_finished(step):
@@ -211,7 +231,14 @@ class Call:
             self._raise_if_unmigrated(error)
         self._count_failed_try(step, error)
 
-    def _count_failed_try(self, step: Step, error: Exception) -> NoReturn:
+    def _stop(self, step: Step, error: BaseException) -> NoReturn:
+        """Leave a step that saw a cancellation without an outcome. Its error halts the attempt."""
+        if step.is_started:
+            with suppress(Error, LeaseLost):
+                self.journal.records.open(step, saw_cancellation=True)
+        raise error
+
+    def _count_failed_try(self, step: Step, error: BaseException) -> NoReturn:
         """Suspend the job until the step's next try, or raise to the handler if there is none."""
         journal = self.journal
         max_tries = self.max_attempts or 1
@@ -223,7 +250,11 @@ class Call:
         if delay is None:
             # No try is left, or the error is permanent, so fail() raises it. A final failure makes
             # the job dead if the handler doesn't catch it.
-            journal.fail(step, error, is_final=self.max_attempts is not None)
+            is_final = self.max_attempts is not None
+            # A saga must learn of a step that won't succeed, even from `except Exception`.
+            has_attempts_left = journal.context.attempt < journal.context.max_attempts
+            will_run_again = isinstance(error, Retry) and has_attempts_left and not is_final
+            journal.fail(step, error if will_run_again else as_error(error), is_final=is_final)
         if is_free_retry:
             # Slow these tries down, because max_attempts doesn't limit them.
             retry = next_free_retry(journal.context, "breaker")
@@ -233,7 +264,7 @@ class Call:
         journal.retries.append(StepRetry(step.name, error, try_number, max_tries))
         self._suspend_for_retry(replace(step, retries=used_tries), error, delay, try_number)
 
-    def _raise_if_unmigrated(self, error: Exception) -> None:
+    def _raise_if_unmigrated(self, error: BaseException) -> None:
         """Raise ``error`` if a missing migration explains it, and a free retry is left."""
         if not find_missing_migration(error_chain(error)):
             return
@@ -246,7 +277,7 @@ class Call:
         # the job's counts unless it is given some, and the free retries would start all over.
         self.journal.free_retries = retry.counts
 
-    def _suspend_if_signaled(self, step: Step, error: Exception) -> None:
+    def _suspend_if_signaled(self, step: Step, error: BaseException) -> None:
         """Retry the step without counting the try, if a deploy's stop signal caused ``error``.
 
         The handler doesn't get the error, because it must not compensate for such a failure.
@@ -259,7 +290,7 @@ class Call:
             self._suspend_for_retry(step, error, timedelta(0), step.retries + 1)
 
     def _suspend_for_retry(
-        self, step: Step, error: Exception, delay: timedelta, try_number: int
+        self, step: Step, error: BaseException, delay: timedelta, try_number: int
     ) -> NoReturn:
         """Store the error, and suspend the job for ``delay``, until the step's next try."""
         journal = self.journal
@@ -273,7 +304,7 @@ class Call:
     def _has_retries(self) -> bool:
         return (self.max_attempts or 1) > 1
 
-    def _is_outage(self, error: Exception) -> bool:
+    def _is_outage(self, error: BaseException) -> bool:
         """Return whether the job's own database was down. The worker doesn't count that."""
         # A step without retries must pass on its function's own error, so ignore its causes.
         causes = error_chain(error) if self._has_retries else [error]
@@ -283,7 +314,7 @@ class Call:
             for cause in causes
         )
 
-    def _next_backoff(self, try_number: int, error: Exception) -> timedelta | None:
+    def _next_backoff(self, try_number: int, error: BaseException) -> timedelta | None:
         """Return the backoff after a failure, or None if it is final."""
         if isinstance(error, Cancel):
             return None

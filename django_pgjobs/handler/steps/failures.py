@@ -37,6 +37,7 @@ from django.utils.datastructures import MultiValueDict
 from ...arguments.codec import from_json, has_collection_tag, to_json
 from ...arguments.payloads import decode_value, encode
 from ...exceptions import AttemptError, InvalidPayload, StepError
+from ...outcomes import OutcomeAsError, as_error
 from ..errors import error_message_text
 from .error_objects import (
     BOTOCORE_ERROR_PREFIX,
@@ -253,6 +254,7 @@ class _Reader:
         # A class that is defined inside a function exists once per call, always with the same
         # path. The handler may catch any of these namesakes.
         _, kinds = self.find_classes(stored)
+        kinds = [kind for kind in kinds if not issubclass(kind, OutcomeAsError)]
         kind, *namesakes = reversed(kinds)
         try:
             error = self._instantiate(kind, stored)
@@ -266,7 +268,8 @@ class _Reader:
             # Some classes of extension modules are final.
             with suppress(TypeError):
                 error = self._instantiate(type(kind.__name__, (kind, *namesakes), body), stored)
-        return error
+        # The same `except` clause must catch it again.
+        return as_error(error) if "builtins.Exception" in stored["classes"] else error
 
     def _instantiate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
         """Create an instance of ``kind`` without its constructor, and restore its attributes."""

@@ -1,7 +1,7 @@
 """The journal: decides whether a step may run, so that a replay takes the path of the first run.
 
 A handler always runs from the top. A step that is in the journal returns its stored result, and
-any other step runs and is added. A *wait*, such as ``sleep``, is stored like a step, but suspends
+any other step is added and runs. A *wait*, such as ``sleep``, is stored like a step, but suspends
 the job instead of calling a function. ``Step.kind`` is "step" for all others. A *branch* is one of
 the concurrent steps or waits of an async handler.
 
@@ -23,31 +23,45 @@ from __future__ import annotations
 
 import itertools
 import sys
+import threading
 import time
-from asyncio import CancelledError
+from asyncio import CancelledError, current_task
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from asgiref.sync import sync_to_async
+from django.core.exceptions import SynchronousOnlyOperation
 from django.db import Error
+from django.utils.asyncio import async_unsafe
 
-from ...definitions.gates.exhaustion import find_limit_exhausted
 from ...exceptions import JobTimeout, LeaseLost, StepError
-from ...outcomes import Cancel, Retry, Snooze, Suspended, find_suspension
+from ...outcomes import (
+    ERRORS_AND_OUTCOMES,
+    Cancel,
+    Retry,
+    Snooze,
+    Suspended,
+    find_suspension,
+    is_error_or_outcome,
+    without_group,
+)
 from ...store.step_marks import mark_fatal, mark_replayed
-from ...store.steps import Step
+from ...store.steps import PATCH, Step
 from ..errors import error_chain
 from ..output import START, Section
 from ..timeouts import has_timed_out
+from ..uids import epoch_microseconds
 from . import branches
-from .branches import Branches, Deferred, Rank, deferrable, may_defer
+from .branches import Branch, Branches, Deferred, Rank, current_branch
 from .failures import rebuild_with_stand_in
+from .order import check_order
+from .project_writes import has_project_database
 from .records import Records
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
@@ -131,7 +145,7 @@ class StepRetry:
     """A failure of a step that its own ``max_attempts`` retries. ``tries`` counts from 1."""
 
     name: str
-    error: Exception
+    error: BaseException
     tries: int
     max_attempts: int
 
@@ -166,6 +180,8 @@ class Journal:
         retries: The failures of those steps, except the ones that a shutdown has caused.
         free_retries: The job's counts of free retries, to store with the snooze before a retry.
         failed_positions: The positions of the steps whose errors the handler has received.
+        stopped_steps: The names of the steps whose functions have seen a cancellation.
+        refused_step: The name of the new step or wait that came before a stored one, if any.
     """
 
     def __init__(self, context: JobContext, hooks: Sequence[JournalHook] = ()) -> None:
@@ -178,6 +194,8 @@ class Journal:
         self.retries: list[StepRetry] = []
         self.free_retries: str | None = None
         self.failed_positions: set[int] = set()
+        self.stopped_steps: set[str] = set()
+        self.refused_step: str | None = None
         self._hooks = hooks
         self._ending = _Ending()
         # The failures, by the name of their step.
@@ -186,11 +204,16 @@ class Journal:
         self._used_names: set[str] = set()
         # The finished steps that the handler has yet to replay, numbered as they finished.
         self._steps_to_replay: dict[str, int] = {}
+        # The steps that earlier attempts have left without a result or an error, until they end.
+        self._interrupted_steps: set[str] = set()
+        # The waits of an async handler that may be over, and have yet to end or suspend the job.
+        self._undecided_waits: set[str] = set()
         # The steps that were about to run, whether or not their functions were then called.
         self._steps_about_to_run: dict[str, Step] = {}
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
         self._longest_step = timedelta(0)
+        self._has_caught_up = context.claims == 1
         # Numbers the results of an async handler's new steps as they finish.
         self._new_result_turns = itertools.count()
         # Where output outside of steps goes: the section after the last step whose result or error
@@ -204,18 +227,16 @@ class Journal:
         with self._tracking_outcome(name):
             return function()
 
-    async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
+    async def acall(
+        self, name: str, function: Callable[[], Awaitable[T]], *, is_wait: bool = False
+    ) -> T:
         """Async version of ``call``."""
-        self.branches = self.branches or Branches(self.has_timed_out)
-        rank = partial(self._rank, name)
         with self._tracking_outcome(name):
             try:
-                with suppress(Deferred):
-                    return await self.branches.run(partial(deferrable, function), rank)
-                # The step is new, and had to wait while the other branches replayed their stored
-                # steps. Now run it.
-                return await self.branches.run(function, rank)
-            except Exception as error:
+                is_named_wait = is_wait and isinstance(name, str)
+                waits = {self._stored_name(name)} if is_named_wait else set[str]()
+                return await self._run_in_turn(function, partial(self._rank, name), waits)
+            except ERRORS_AND_OUTCOMES as error:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
                 # new failure: the handler must not react while that step has tries left.
                 ending = self._ending
@@ -225,6 +246,47 @@ class Journal:
                     raise ending.suspension from None
                 raise
 
+    async def _run_in_turn(
+        self,
+        function: Callable[[], Awaitable[T]],
+        rank: Callable[[object], Rank],
+        waits: set[str],
+    ) -> T:
+        """Make a call in a task of its own, and make it again each time that it is deferred.
+
+        ``waits`` has the call's stored name if it is a wait, and is empty otherwise.
+        """
+        self.branches = self.branches or Branches(self.has_timed_out, self._running.__len__)
+        branch = Branch(is_parallel=id(current_task()) != self.context._runner_id)
+
+        async def call() -> T:
+            # The task has its own context variables, so this needs no reset.
+            current_branch.set(branch)
+            try:
+                return await function()
+            finally:
+                if not isinstance(sys.exception(), Deferred):
+                    self._undecided_waits -= waits
+
+        self._undecided_waits |= waits
+        try:
+            while True:
+                with suppress(Deferred):
+                    return await self.branches.run(call, rank)
+        finally:
+            self._undecided_waits -= waits
+
+    async def acall_at_once(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Await a call that is neither a step nor a wait."""
+        # Count it as in flight, or another branch's failure could overtake the step after it.
+        return await self._run_in_turn(function, lambda _error: Rank(branches.NEW_RESULT), set())
+
+    def _is_in_branch(self) -> bool:
+        """Return whether another task or thread than the handler's own makes the current call."""
+        if branch := current_branch.get():
+            return branch.is_parallel
+        return threading.get_ident() != self.context._runner_id
+
     @contextmanager
     def _tracking_outcome(self, name: str) -> Iterator[None]:
         """Note the result or the exception that a step or a wait passes to the handler."""
@@ -232,7 +294,7 @@ class Journal:
             self.reached.add(self._stored_name(name))
         try:
             yield
-        except (Exception, Suspended) as error:
+        except (*ERRORS_AND_OUTCOMES, Suspended) as error:
             self._note_exception(name, error)
             raise
         self._note_result(name)
@@ -244,6 +306,7 @@ class Journal:
             if failure.state is _FailureState.RAISED:
                 failure.state = _FailureState.RECEIVED
             self._steps_to_replay.pop(failure.step.name, None)
+            self._interrupted_steps.discard(failure.step.name)
             # Direct further output to the section after this step.
             self._section_after_step = Section(failure.step.position)
             self.failed_positions.add(failure.step.position)
@@ -260,6 +323,7 @@ class Journal:
         """Note that the handler is about to get the result of a step or a wait."""
         stored_name = self._stored_name(name)
         self._steps_to_replay.pop(stored_name, None)
+        self._interrupted_steps.discard(stored_name)
         # Direct further output to the section after this step. A step that middleware has repeated
         # is stored under its first name, without "#2".
         if step := self.records.steps.get(stored_name) or self.records.steps.get(name):
@@ -268,15 +332,20 @@ class Journal:
     def _rank(self, name: str, error: object) -> Rank:
         """Return the rank that decides when an async handler gets a call's result or ``error``."""
         if error is None:
-            if (index := self._steps_to_replay.get(self._stored_name(name))) is not None:
+            stored_name = self._stored_name(name)
+            if (index := self._steps_to_replay.get(stored_name)) is not None:
                 return Rank(branches.STORED_RESULT, turn=index)
-            return Rank(branches.NEW_RESULT, turn=next(self._new_result_turns))
+            turn = next(self._new_result_turns)
+            if stored_name in self._interrupted_steps:
+                # It has not waited for the stored results, but comes after them, as in a replay.
+                return Rank(branches.STORED_RESULT, turn=MAX_STEPS + turn)
+            return Rank(branches.NEW_RESULT, turn=turn)
         if failures := self._failures_with(error):
             is_recorded = failures[0].state is _FailureState.RECORDED
             category = branches.STORED_FAILURE if is_recorded else branches.NEW_ERROR
             return Rank(category, position=failures[0].step.position)
         if isinstance(error, Deferred):
-            return Rank(branches.DEFERRED_STEP)
+            return error.rank
         return Rank(branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR)
 
     # Look a step or a wait up, and decide whether it may begin.
@@ -291,9 +360,11 @@ class Journal:
         if not self.records.is_loaded:
             self._load_for_replay()
         # By calling a step, the handler has continued past the failures that it has received.
-        self._record_failures(self._unrecorded_failures())
+        # But while a step is left to run again, no other branch decides the handler's path.
+        if not self.stopped_steps:
+            self._record_failures(self._unrecorded_failures())
         step = self._find(self._stored_name(name), kind, awaited_id)
-        # A step that saw a cancellation may have left work undone, so it runs again.
+        # A step with this mark may have left work undone, so it runs again.
         if step.stopped_early:
             step = replace(step, result=None, error=None)
         if step.result is None:
@@ -302,10 +373,17 @@ class Journal:
                 hook.before_begin(self, step)
         self._used_names.add(step.name)
         self._raise_stored_failure(step)
-        if kind == "step":
+        if kind == "step" and (step.error or step.time_left is not None):
             # Drop the error and the backoff of an earlier try.
             return replace(step, error=None, time_left=None)
         return step
+
+    def enter_patch(self, name: str) -> Step:
+        """Return the stored patch with this name, or a new one."""
+        self._check_call(name)
+        if not self.records.is_loaded:
+            self._load_for_replay()
+        return self._find(f"patched({name})", PATCH, None)
 
     def _lift_halt_for_retry(self, name: str) -> None:
         """Let the handler call the step that has halted it again. That isn't going past it."""
@@ -323,6 +401,7 @@ class Journal:
         self.raise_if_halted()
         if problem := name_problem(name):
             raise StepError(problem)
+        _refuse_event_loop(name)
         if (outer := enclosing_step.get()) is not None:
             raise StepError(
                 f"Step {name!r} is inside step {outer!r}, which later attempts skip. Call it from "
@@ -337,12 +416,19 @@ class Journal:
     def _load_for_replay(self) -> None:
         """Read the stored steps, and note which of them have yet to be replayed."""
         self.records.load()
-        finished_names = [
-            step.name
+        steps = [
+            step
             for step in self.records.steps.values()
-            if step.result and not step.stopped_early and step.name not in self._used_names
+            if step.kind != PATCH and step.name not in self._used_names
         ]
-        self._steps_to_replay = {name: index for index, name in enumerate(finished_names)}
+        finished = [step for step in steps if step.result and not step.stopped_early]
+        self._steps_to_replay = {step.name: index for index, step in enumerate(finished)}
+        self._interrupted_steps = {
+            step.name for step in steps if step.is_unfinished and step.error is None
+        }
+        self._undecided_waits |= {
+            step.name for step in steps if step.kind != "step" and step.result is None
+        }
 
     def _stored_name(self, base_name: str) -> str:
         """Return a step's name in the journal, which is normally the one that the handler gave.
@@ -384,18 +470,19 @@ class Journal:
                 "batch."
             )
         self.records.last_position += 1
-        return Step(name, kind, self.records.last_position, awaited_id)
+        position = self.records.last_position
+        return Step(name, kind, position, awaited_id, is_parallel=self._is_in_branch())
 
     def _check_may_begin(self, step: Step) -> None:
         """Raise or suspend if a step without a result must not begin now."""
         context = self.context
-        # In an async handler, let the other branches replay their stored steps first.
-        if may_defer.get() and self._steps_to_replay:
-            raise Deferred
-        # Remember the step, so that it is stored as unfinished if it doesn't get to run. Skip a
-        # step that responds to a cancellation or a timeout: the next attempt won't reach it.
-        if step.kind == "step" and not (context._has_seen_stop or self.has_timed_out()):
-            self._steps_about_to_run[step.name] = step
+        self._defer_start(step)
+        # The next attempt won't reach a step that responds to a cancellation or a timeout.
+        if not (context._has_seen_stop or self.has_timed_out()):
+            self._stop_if_behind(step)
+            if step.kind == "step":
+                # Remember the step, so that it is stored as unfinished if it doesn't get to run.
+                self._steps_about_to_run[step.name] = step
         # A job is "withdrawn" if it, or a workflow that it is a child of, has been superseded.
         if self.records.is_cancel_requested or context.is_cancelled or is_withdrawn(self.records):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
@@ -408,6 +495,50 @@ class Journal:
             )
         if step.kind == "step":
             self._suspend_if_unready(step)
+
+    def _defer_start(self, step: Step) -> None:
+        """In an async handler, let stored outcomes go first, and before a step also the waits."""
+        branch = current_branch.get()
+        # An interrupted step doesn't wait, because another outcome might end its branch.
+        if branch is None or step.name in self._interrupted_steps:
+            return
+        is_step = step.kind == "step"
+        is_behind = self._steps_to_replay or self._interrupted_steps
+        if not branch.may_defer_start:
+            if is_step:
+                # The handler has passed these by, so later steps need not wait for them.
+                self._undecided_waits.clear()
+        elif is_behind or (is_step and self._undecided_waits):
+            branch.may_defer_start = False
+            raise Deferred(Rank(branches.DEFERRED_STEP if is_step else branches.DEFERRED_WAIT))
+
+    def defer_end(self, wait: Step, read_event_time: Callable[[], datetime | None]) -> None:
+        """Before a wait that is over is recorded, let those with earlier events go first."""
+        branch = current_branch.get()
+        if branch and branch.may_defer_end and self._undecided_waits - {wait.name}:
+            branch.may_defer_start = False
+            branch.may_defer_end = False
+            # The call will enter the wait again, which is stored by now.
+            self._used_names.discard(wait.name)
+            self.records.steps[wait.name] = replace(wait, is_stored=True)
+            event_time = read_event_time()
+            turn = epoch_microseconds(event_time) if event_time else 0
+            raise Deferred(Rank(branches.ENDED_WAIT, turn, wait.position))
+
+    def _stop_if_behind(self, step: Step) -> None:
+        """End the attempt if a new step or wait comes before one that the job has stored."""
+        # Only a replay can be behind, and only until it has stored something new.
+        if self._has_caught_up or step.name in self.records.steps:
+            return
+        if error := check_order(self, step):
+            self.refused_step = step.name
+            self._abort_with(error, step)
+        self._has_caught_up = not step.is_parallel
+
+    def _abort_with(self, error: StepError, step: Step) -> NoReturn:
+        """Suspend, because the handler could catch the error. settle() raises it afterward."""
+        self.context._step_error = error
+        self.suspend(step.name, timedelta(0), by_step=True)
 
     def _suspend_if_unready(self, step: Step) -> None:
         """Suspend the job during a backoff or a shutdown, or if the step might time out."""
@@ -429,22 +560,30 @@ class Journal:
 
     # Call a step's function, and keep track of the steps that are running.
 
-    def start(self, step: Step, *, runs_once: bool) -> Step:
-        """Prepare to call a step's function. Only the unusual cases below write to the database.
+    def start(self, step: Step, *, runs_once: bool, is_atomic: bool) -> Step:
+        """Store that a step starts, so that a replay must come back to it after a crash.
 
-        ``runs_once`` means that the step must not start twice, so its start is stored first.
+        ``runs_once`` means that the step must not start twice.
         """
-        if runs_once and step.is_started:
-            self.context._step_error = StepError(
-                f"Step {step.name!r} of job {self.context.id} has already been started. It has "
-                "max_attempts=1, so it will not run again. Check what it has done before you "
+        if is_atomic and step.is_started and has_project_database():
+            error = StepError(
+                f"Step {step.name!r} of job {self.context.id} was interrupted between its two "
+                "commits, so the database 'default' may have its writes. Check that before you "
                 "retry the job, which runs the step again."
             )
-            # Suspend, because the handler could catch the error. settle() raises it afterward.
-            self.suspend(step.name, timedelta(0), by_step=True)
-        # Store the start of a step that runs once, or clear an earlier attempt's flags.
-        if runs_once or step.is_started or step.stopped_early or step.is_unreached:
-            return self.records.open(replace(step, is_started=runs_once))
+            self._abort_with(error, step)
+        if runs_once and (step.is_started or step.saw_cancellation):
+            retry = "the job from that step" if step.saw_cancellation else "the job"
+            error = StepError(
+                f"Step {step.name!r} of job {self.context.id} has already been started. It has "
+                "max_attempts=1, so it will not run again. Check what it has done before you "
+                f"retry {retry}, which runs the step again."
+            )
+            self._abort_with(error, step)
+        is_new = step.name in self._steps_about_to_run and step.name not in self.records.steps
+        has_marks = step.is_started or step.stopped_early or step.is_unreached
+        if is_new or runs_once or has_marks or step.saw_cancellation:
+            return self.records.open(step, is_started=runs_once, saw_cancellation=False)
         return step
 
     @contextmanager
@@ -479,8 +618,8 @@ class Journal:
     def forget_start(self, step: Step, error: BaseException | None) -> Step:
         """Let a step that runs at most once start again, if ``error`` is a snooze."""
         # A LimitExhausted is a Snooze too, and may be inside an exception group.
-        if step.is_started and error and isinstance(find_limit_exhausted(error) or error, Snooze):
-            return self.records.open(replace(step, is_started=False))
+        if step.is_started and error and isinstance(without_group(error), Snooze):
+            return self.records.open(step, is_started=False)
         return step
 
     @property
@@ -495,9 +634,9 @@ class Journal:
         Such a thread may be working for any running step.
         """
         if name := calling_step():
-            self.records.stopped_steps.add(name)
+            self.stopped_steps.add(name)
         elif is_foreign_thread or not self.branches:
-            self.records.stopped_steps.update(list(self._running))
+            self.stopped_steps.update(list(self._running))
 
     def section(self, *, is_foreign_thread: bool) -> Section | None:
         """Return the section of the output that the caller writes to, or None to drop its text.
@@ -634,7 +773,9 @@ class Journal:
         The suspension may be the error's cause. With ``gather(return_exceptions=True)``, for
         example, the handler gets it in place of a result, and fails when it uses that.
         """
-        if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
+        if not isinstance(error, (*ERRORS_AND_OUTCOMES, BaseExceptionGroup)):
+            return None
+        if isinstance(error, StepError):
             return None
         if self._ending.halt is None or self.has_timed_out():
             return None
@@ -692,7 +833,11 @@ class Journal:
 
     def _was_interrupted(self, error: BaseException | None) -> bool:
         """Return whether the handler was stopped before it could react to its steps' failures."""
-        if self.has_timed_out() or not isinstance(error, Exception | Suspended | None):
+        is_own_end = isinstance(error, Suspended | None) or is_error_or_outcome(error)
+        if self.has_timed_out() or not is_own_end:
+            return True
+        # A failure reaches the handler only after the other steps, and one of them must run again.
+        if self.stopped_steps:
             return True
         # Concurrent steps may have failed too, while gather() raised only the exception that
         # halts the attempt.
@@ -766,7 +911,7 @@ class Journal:
             for failure in self._failures.values()
             if failure.state is _FailureState.RECORDED and id(failure.error) in cause_ids
         ]
-        if names and isinstance(error, Exception) and not isinstance(error, Snooze):
+        if names and is_error_or_outcome(error) and not isinstance(error, Snooze):
             self.records.mark(mark_fatal, names)
 
     def _postponed_steps(self, error: BaseException | None) -> list[Step]:
@@ -785,6 +930,22 @@ class Journal:
             for name, step in self._steps_about_to_run.items()
             if name not in self.records.steps
         ]
+
+
+def _refuse_event_loop(name: str) -> None:
+    """Raise if Django would refuse to store a step from this thread, after its function ran."""
+    try:
+        _check_thread()
+    except SynchronousOnlyOperation:
+        raise StepError(
+            f"Step {name!r} was called synchronously from async code. Await the async version, "
+            "such as `await context.astep()` or `await context.asleep()`."
+        ) from None
+
+
+@async_unsafe
+def _check_thread() -> None:
+    """Do nothing: the decorator has Django's rule."""
 
 
 def _ids_in_chain(error: BaseException | None) -> set[int]:

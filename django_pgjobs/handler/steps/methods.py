@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 from asgiref.sync import sync_to_async
 
 from ...definitions.retries import BackoffPolicy
-from . import calls, waits
+from . import calls, order, waits
+from .lambdas import binds_lambda
 
 if TYPE_CHECKING:
     from ...store.gates.dependencies import EndedParent
@@ -33,7 +34,8 @@ class BaseJobContext:
 
     async def _await(self, wait: Callable[..., T], name: str, *arguments: Any) -> T:
         journal = self._open_journal()
-        return await journal.acall(name, partial(sync_to_async(wait), journal, name, *arguments))
+        call = partial(sync_to_async(wait), journal, name, *arguments)
+        return await journal.acall(name, call, is_wait=True)
 
     def step(
         self,
@@ -50,7 +52,7 @@ class BaseJobContext:
         the function's exception and goes on, later attempts get that exception without a call.
 
         Args:
-            name: Unique within the job. Steps are matched by name, never by position.
+            name: Unique within the job. Steps are matched by name.
             function: Takes no arguments. Returns any value that is valid as a job argument.
             atomic: Call it in a transaction on ``database`` that also records the step, so that
                 its changes there happen exactly once. Otherwise a crash can repeat the step.
@@ -63,12 +65,27 @@ class BaseJobContext:
         Raises:
             StepError: The name is used twice, the result can't be stored, the job has 1,000
                 steps, or the call is inside a transaction, another step or a chunk.
+            StepOrderError: The step is new, but the job has stored a later one. The handler can't
+                catch this.
             LeaseLost: This attempt lost its lease. An atomic step is rolled back.
             Cancel: The job's cancellation was requested, so the step doesn't start.
         """
         call = calls.Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
         result: T = call.journal.call(name, call.run)
         return result
+
+    def patched(self, name: str) -> bool:
+        """Return False if the job was already past this point when the code began to ask.
+
+        Put a new or renamed step under ``if context.patched(name)``, and the old code under
+        ``else``. The first answer is stored, so each later call with this name gets the same. You
+        can delete the call once no job needs the old code. If the handler resumes from a
+        checkpoint, first call this before its loop.
+
+        Args:
+            name: Identifies the change. A step may have the same name.
+        """
+        return order.answer_patch(self._open_journal(), name)
 
     def sleep(self, name: str, duration: Deadline) -> None:
         """Free the worker for ``duration`` after the job first got here, or until a datetime.
@@ -108,6 +125,9 @@ class BaseJobContext:
         Enqueue that job in a step that returns its id. Returns its status and result, or None
         after the timeout. A job on another shard is checked once a minute, and counts as
         unfinished while that shard is down. If it is superseded, the new job takes its place.
+
+        Reading the ``result`` raises if that job is dead, cancelled or erased, so check
+        ``has_result`` first.
 
         Raises:
             StepError: The job doesn't exist, has been deleted, or is in this job's group.
@@ -153,6 +173,7 @@ class BaseJobContext:
         backoff: BackoffPolicy | None = None,
     ) -> T: ...
 
+    @binds_lambda
     async def astep(
         self,
         name: str,
@@ -166,9 +187,18 @@ class BaseJobContext:
 
         A synchronous function is called in a thread. If it returns an awaitable, as
         ``lambda: fetch(url)`` does, that is awaited. ``atomic=True`` needs synchronous code.
+
+        A lambda gets the values that its variables have now, so you can start parallel steps in a
+        loop. Only a variable that a function assigns with ``nonlocal`` stays shared.
         """
         call = calls.Call(self._open_journal(), name, function, atomic, max_attempts, backoff)
         return await call.journal.acall(name, call.arun)
+
+    async def apatched(self, name: str) -> bool:
+        """Async version of ``patched``."""
+        journal = self._open_journal()
+        answer = partial(sync_to_async(order.answer_patch), journal, name)
+        return await journal.acall_at_once(answer)
 
     async def asleep(self, name: str, duration: Deadline) -> None:
         """Async version of ``sleep``."""

@@ -2,7 +2,7 @@
 
 ``Records`` is the storage of a journal (journal.py), which decides which steps run. A step's
 *outcome* is its result or its recorded failure, and an *open* step has none yet. A *mark* is a
-flag stored with a step, such as that it stopped early because of a cancellation.
+flag stored with a step, such as that its result couldn't be stored.
 
 A handler's live output is stored in *sections*: one inside each step, and one after it. A section
 between steps is *closed* once the workflow has moved past it, so that a replay doesn't add its
@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from django.db import Error, connections, transaction
@@ -24,16 +24,18 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...arguments.payloads import encode
 from ...exceptions import LeaseLost
-from ...outcomes import Suspended
+from ...outcomes import ERRORS_AND_OUTCOMES, Suspended
 from ...store.cursors import take_cursor
 from ...store.handlers import begin_record, skip_on_serialization_failure
 from ...store.outages import is_unavailable
 from ...store.step_marks import open_step
-from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
+from ...store.steps import PATCH, Step, is_breaker_open, read_steps, reset_attempts, save_step
+from ..encryption import should_encrypt_values
 from ..persistence import retry_through_outage
 from ..transactions import HandlerTransaction
 from .failures import MAX_DETAIL_BYTES, encode_exception
-from .values import FAILED, StepCipher, job_may_have_secrets
+from .project_writes import ProjectWrites, has_project_database
+from .values import FAILED, StepCipher
 
 if TYPE_CHECKING:
     from ..context import JobContext
@@ -62,7 +64,6 @@ class Records:
         unfinished_count: How many steps and waits were open or had stopped early at the last read.
         is_cancel_requested: Whether the job's row had such a request when a step was last saved.
         has_partial_failure: Whether a part of a recorded exception could not be stored.
-        stopped_steps: The names of the steps whose functions have seen a cancellation.
     """
 
     def __init__(self, context: JobContext, on_saved: Callable[[Step], None]) -> None:
@@ -77,7 +78,6 @@ class Records:
         self.unfinished_count = 0
         self.is_cancel_requested = False
         self.has_partial_failure = False
-        self.stopped_steps: set[str] = set()
         self._on_saved = on_saved
         # Encrypts and decrypts values so that only this job can read them.
         self._cipher = StepCipher(context.id, context.tenant_id)
@@ -123,16 +123,21 @@ class Records:
         self.persist(self.connection.ensure_connection)
         handler_transaction = HandlerTransaction(self.context)
         session = self.connection.connection
+        project = ProjectWrites(self, step.name) if has_project_database() else None
         try:
             with handler_transaction.open():
-                step = replace(step, result=self._encrypt(step, function()))
+                text = project.call(function) if project else function()
+                step = replace(step, result=self._encrypt(step, text))
                 handler_transaction.note_returned()
                 # Prepare the rest of the handler's transaction for our own write.
                 begin_record(self.connection)
                 self._save(step, started)
-        except Error as error:
+        except ERRORS_AND_OUTCOMES as error:
+            # If the project's writes may have been committed, the handler must not take the step
+            # for failed. A replay finds it either recorded or marked.
+            is_in_doubt = project and project.is_marked and not handler_transaction.is_committed
             # After a conflict with another transaction, run the step again without counting it.
-            if handler_transaction.may_repeat_after(error):
+            if is_in_doubt or handler_transaction.may_repeat_after(error):
                 try:
                     repeat()
                 except Suspended as suspension:
@@ -147,7 +152,10 @@ class Records:
             # The commit may have succeeded and only its response been lost, so ask the database.
             if not self.has_finished(step):
                 raise
-        return self._note(step)
+        self._note(step)
+        if project and project.hook_error:
+            raise project.hook_error
+        return step
 
     def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
         """Store a step's error, along with ``notes``.
@@ -167,12 +175,14 @@ class Records:
         self.persist(partial(self._save, step, None))
         self._note(step)
 
-    def open(self, step: Step, *, is_unstorable: bool = False) -> Step:
-        """Store and return a step without an outcome.
+    def open(self, step: Step, *, is_unstorable: bool = False, **changes: Any) -> Step:
+        """Store and return a step without an outcome, with ``changes`` to its fields.
 
         ``is_unstorable`` notes that its function has succeeded, but the result can't be stored.
         """
-        step = replace(step, result=None, error=None, stopped_early=False, is_unreached=False)
+        step = replace(
+            step, result=None, error=None, stopped_early=False, is_unreached=False, **changes
+        )
         self.persist(partial(self._write_open_step, step, is_unstorable=is_unstorable))
         self.steps[step.name] = step
         return step
@@ -236,10 +246,13 @@ class Records:
         )
         self.is_loaded = True
 
+    @cached_property
+    def _encrypts(self) -> bool:
+        """Whether this job's steps are encrypted. Finding out may decrypt its arguments."""
+        return should_encrypt_values(self.context.name, self.context._encrypted_payload)  # noqa: SLF001
+
     def _encrypt(self, step: Step, text: str) -> str:
-        # An on_failure job may have inherited encrypted arguments.
-        encrypts = self.context._has_encrypted or job_may_have_secrets(self.context.name)  # noqa: SLF001
-        return self._cipher.encrypt(step.name, text, encrypts=encrypts)
+        return self._cipher.encrypt(step.name, text, encrypts=self._encrypts)
 
     def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
         if not open_step(
@@ -251,13 +264,10 @@ class Records:
         """Write a step. If it has an outcome, give the job its full ``max_attempts`` again."""
         connection = self.connection
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
-        if step.result is not None and (output := self.context._output):
+        if step.result is not None and step.kind != PATCH and (output := self.context._output):
             # A recorded step doesn't run again, so its text must survive a crash too.
             output.close_sections(except_after_step=step.position)
             output.flush()
-        if self._has_stopped_early(step):
-            # The mark comes first, so that a crash can't leave the outcome without it.
-            self._write_open_step(replace(step, stopped_early=True))
         # If an earlier attempt has failed, the attempts are reset below. Do both writes in one
         # transaction, so that a crash can't separate them.
         needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
@@ -275,13 +285,6 @@ class Records:
                 # has changed since this transaction's snapshot. Do it after the commit.
                 reset = partial(self.persist, self._reset_attempts)
                 transaction.on_commit(reset, using=connection.alias)
-
-    def _has_stopped_early(self, step: Step) -> bool:
-        """Return whether a step has an outcome, but may have skipped work after a cancellation.
-
-        A redrive runs such a step again.
-        """
-        return step.result is not None and step.name in self.stopped_steps
 
     def _reset_attempts(self) -> None:
         """Give the job its full ``max_attempts`` again, because a step has an outcome."""

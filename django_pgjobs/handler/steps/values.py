@@ -74,12 +74,10 @@ class StepCipher:
 def job_may_have_secrets(job_name: str) -> bool:
     """Return whether a job's steps and messages are encrypted: if any of its arguments may be."""
     settings = get_settings()
-    if not settings.encryption_keys:
-        return False
     definition = registry.load(job_name)
     if definition is None:
-        # Without the job's code, assume that it has secrets.
-        return True
+        # Without the job's code, assume that it has secrets if the site has asked for encryption.
+        return settings.uses_encryption
     return bool(settings.encrypt if definition.encrypt is None else definition.encrypt)
 
 

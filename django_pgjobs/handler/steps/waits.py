@@ -26,6 +26,7 @@ from ...arguments.payloads import encode
 from ...conf import LONGEST_DURATION, get_settings
 from ...exceptions import EncryptionKeyMissing, ShardUnavailable, StepError
 from ...shards import ask_for
+from ...states import JobStatus
 from ...store.administer import limit_lock_wait
 from ...store.gates.dependencies import EndedParent
 from ...store.steps import (
@@ -36,8 +37,10 @@ from ...store.steps import (
     check_awaited,
     close_message,
     read_awaited,
+    read_awaited_end,
     wait_for_streams,
 )
+from ...utils.clock_lead import clock_lead
 from ...utils.parsing import (
     Duration,
     ParseError,
@@ -46,7 +49,7 @@ from ...utils.parsing import (
     parse_id,
     short_repr,
 )
-from ..results import decode_parent, with_key_orders
+from ..results import decode_child, decode_parent, with_key_orders
 from .journal import MAX_BYTES, Journal
 from .records import Records
 from .values import name_problem
@@ -74,7 +77,7 @@ _POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
 #: looks at an unread message again after this time, and then whenever its age has doubled.
 _RECHECK_UNREAD_AFTER: Final = timedelta(seconds=10)
 
-_ENQUEUE_AGAIN: Final = "To enqueue it again, redrive this job from the step that enqueued it"
+_DELETED: Final = "was purged or is past its retention, so its outcome is unknown"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,10 +99,13 @@ def sleep(journal: Journal, name: str, duration: Deadline) -> None:
     """Return once ``duration`` has passed since the job first got here."""
     step = journal.enter(name, "sleep")
     if step.result is None:
+        deadline = step.deadline
         # A wait that isn't stored yet has no time_left.
         if step.time_left is None or step.time_left > timedelta(0):
             wait = _store_wait(journal.records, step, duration)
             _suspend_until_deadline(journal, step, wait)
+            deadline = wait.ends_at
+        journal.defer_end(step, lambda: deadline)
         journal.records.finish(step, "null")
 
 
@@ -122,6 +128,7 @@ def receive(
             # The deadline has passed. Let open transactions commit their messages, and look again.
             records.persist(lambda: _wait_for_senders(journal, step))
             wait = _store_wait(records, step, timeout)
+        journal.defer_end(step, lambda: wait.ends_at)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
             text = encode(records.decrypt(wait.message or name, wait.payload or "null"))
@@ -148,22 +155,61 @@ def wait_for(
     awaited_id = _parse_awaited_id(name, kind, awaited)
     step = journal.enter(name, kind, awaited_id)
     if step.result is None:
-        # A wait that has ended lacks its result only if that was erased.
+        # A wait that has ended lacks its result only if one of its jobs was erased.
         if step.has_ended:
-            _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
-        shard, outcomes = _read_outcomes(records, step, awaited_id)
-        is_on_this_shard = shard == records.connection.alias
-        # _read_outcomes() changes the id if the awaited job has been superseded.
-        awaits_successor = step.awaited_id != awaited_id
-        if outcomes is None or not step.is_stored or awaits_successor:
-            wait = _store_wait(records, step, timeout, is_watched=is_on_this_shard)
-            if outcomes is None:
-                at_most = LONGEST_DURATION if is_on_this_shard else _POLL_OTHER_SHARD_EVERY
-                _suspend_until_deadline(journal, step, wait, at_most)
-        step = records.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
+            step = _read_again(journal, step, awaited_id)
+        else:
+            step = _end_wait(journal, step, awaited_id, timeout)
     if step.timed_out:
         return None
-    return [decode_parent(*outcome) for outcome in records.decrypt(step.name, step.result or "[]")]
+    decode = decode_parent if step.unsuccessful is None else decode_child
+    return [decode(*outcome) for outcome in records.decrypt(step.name, step.result or "[]")]
+
+
+def _end_wait(journal: Journal, step: Step, awaited_id: int, timeout: Deadline | None) -> Step:
+    """Store the outcomes or the timeout of a wait for jobs. Suspend the job until there is one."""
+    records = journal.records
+    shard, outcomes = _read_outcomes(records, step, awaited_id)
+    is_on_this_shard = shard == records.connection.alias
+    # _read_outcomes() changes the id if the awaited job has been superseded.
+    awaits_successor = step.awaited_id != awaited_id
+    deadline = step.deadline
+    if outcomes is None or not step.is_stored or awaits_successor:
+        wait = _store_wait(records, step, timeout, is_watched=is_on_this_shard)
+        if outcomes is None:
+            at_most = LONGEST_DURATION if is_on_this_shard else _POLL_OTHER_SHARD_EVERY
+            _suspend_until_deadline(journal, step, wait, at_most)
+            deadline = wait.ends_at
+    if shard is None or outcomes is None:
+        journal.defer_end(step, lambda: deadline)
+        return records.finish(replace(step, timed_out=True), "null")
+    read_end = partial(records.persist, lambda: read_awaited_end(connections[shard], step))
+    journal.defer_end(step, read_end)
+    unsuccessful = {
+        job_id: status
+        for job_id, _name, status, _result, _error in json.loads(outcomes)
+        if status != JobStatus.COMPLETED
+    }
+    return records.finish(replace(step, unsuccessful=json.dumps(unsuccessful)), outcomes)
+
+
+def _read_again(journal: Journal, step: Step, awaited_id: int) -> Step:
+    """Store a wait's outcomes again after an erasure, with the statuses that it has returned."""
+    records = journal.records
+    if step.timed_out:
+        return records.finish(step, "null")
+    _shard, outcomes = _read_outcomes(records, step, awaited_id)
+    if outcomes is None:
+        # One of the jobs has been redriven, or its shard is down.
+        journal.suspend(step.name, _POLL_OTHER_SHARD_EVERY)
+    statuses = json.loads(step.unsuccessful or "{}")
+    as_returned = [
+        [job_id, name, statuses[str(job_id)], None, error]
+        if str(job_id) in statuses
+        else [job_id, name, status, result, error]
+        for job_id, name, status, result, error in json.loads(outcomes)
+    ]
+    return records.finish(step, encode(as_returned))
 
 
 def _parse_topics(name: str, on: object) -> list[str]:
@@ -183,7 +229,7 @@ def _parse_deadline(step: Step, deadline: Deadline | None) -> timedelta | dateti
         return None
     try:
         if isinstance(deadline, date):
-            return parse_datetime(deadline)
+            return clock_lead.to_database_time(parse_datetime(deadline))
         return min(max(parse_duration(deadline), timedelta(0)), LONGEST_DURATION)
     except ParseError as error:
         raise StepError(f"Step {step.name!r} takes a duration or a datetime. {error}") from None
@@ -276,15 +322,15 @@ def _read_outcomes(records: Records, step: Step, awaited_id: int) -> tuple[str |
         )
         return None, None
     if answer is None:
-        _refuse(step, f"it doesn't exist, was purged, or is past its retention. {_ENQUEUE_AGAIN}")
+        _refuse(step, f"it doesn't exist, or {_DELETED}")
     alias, awaited = answer
     if awaited.successor_id:
         step.follow(awaited.successor_id)
         return _read_outcomes(records, step, awaited.successor_id)
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
-    if awaited.has_lost_results:
-        _refuse(step, f"a result was erased, purged, or is past its retention. {_ENQUEUE_AGAIN}")
+    if awaited.has_lost_jobs:
+        _refuse(step, f"one of its jobs {_DELETED}")
     if awaited.size > MAX_OUTCOME_BYTES:
         _refuse(step, f"its results take more than {MAX_OUTCOME_BYTES} bytes")
     return alias, records.persist(partial(_with_key_orders, awaited.outcomes, alias))

@@ -44,6 +44,14 @@ class Command(MatchingCommand[Cancellation]):
             action="store_true",
             help="Also cancel the jobs that these workflows have enqueued. Needs job ids.",
         )
+        parser.add_argument(
+            "--skip-hooks",
+            action="store_true",
+            help="Run no on_failure hook of these jobs, or of those that are cancelled with them.",
+        )
+
+    def action_options(self, options: dict[str, Any]) -> dict[str, Any]:
+        return {"skip_hooks": True} if options["skip_hooks"] else {}
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if options["force"] and options["background"]:
@@ -83,8 +91,9 @@ class Command(MatchingCommand[Cancellation]):
         self.write({"run_again": self._forced}, [line], options)
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Cancellation:
+        arguments = {"reason": options["reason"], **self.action_options(options)}
         if options["children"]:
-            result = cancel_with_children(self.actor, ids, reason=options["reason"])
+            result = cancel_with_children(self.actor, ids, **arguments)
         else:
             result = super().apply(ids, options)
         if not options["force"]:
@@ -94,7 +103,7 @@ class Command(MatchingCommand[Cancellation]):
         for job_ids in (result.requested, result.skipped):
             for job_id in job_ids.copy():
                 try:
-                    if force_stop(self.actor, job_id, reason=options["reason"]):
+                    if force_stop(self.actor, job_id, **arguments):
                         job_ids.remove(job_id)
                         result.cancelled.append(job_id)
                         self._forced.append(job_id)

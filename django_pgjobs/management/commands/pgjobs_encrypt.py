@@ -10,6 +10,7 @@ from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...definitions.privacy.encryption import new_key
+from ...definitions.privacy.keys import list_derived_keys
 from ...monitoring.database.schema import require_schema
 from ...operations.privacy.reencryption import EncryptionSurvey, reencrypt, survey_encryption
 from ..interaction import showing_progress
@@ -17,13 +18,15 @@ from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    help = (
-        "Re-encrypt stored values with the first key in PGJOBS['ENCRYPTION_KEYS'], so that the "
-        "other keys can be removed."
-    )
+    help = "Re-encrypt stored values with the first key, so that the other keys can be removed."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--new-key", action="store_true", help="Print a new key and exit.")
+        parser.add_argument(
+            "--derived-keys",
+            action="store_true",
+            help="Print the keys that are derived from SECRET_KEY and its fallbacks, and exit.",
+        )
         parser.add_argument(
             "--dry-run",
             action="store_true",
@@ -31,13 +34,16 @@ class Command(ShardCommand):
         )
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        return {} if options["new_key"] else super().divide(options)
+        return {} if options["new_key"] or options["derived_keys"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if options["new_key"]:
             self.stdout.write(new_key())
-            return
-        if options["dry_run"]:
+        elif options["derived_keys"]:
+            if not (keys := list_derived_keys()):
+                raise CommandError("SECRET_KEY is empty, so no key is derived from it.")
+            self.stdout.write("\n".join(keys))
+        elif options["dry_run"]:
             self._survey(options)
         else:
             self._encrypt(options)
@@ -52,12 +58,7 @@ class Command(ShardCommand):
         _require_decryptable(survey.unreadable, survey.missing_keys)
 
     def _encrypt(self, options: dict[str, Any]) -> None:
-        settings = get_settings()
-        if not settings.encryption_keys:
-            raise CommandError(
-                "PGJOBS['ENCRYPTION_KEYS'] is empty. Generate a key with pgjobs_encrypt --new-key."
-            )
-        require_schema(settings.database)
+        require_schema(get_settings().database)
         with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
             result = reencrypt()
         counts = {
@@ -85,7 +86,8 @@ def _require_decryptable(unreadable: int, missing_keys: list[str]) -> None:
         raise CommandError(f"{problem} No key is missing: their values or tenants were changed.")
     raise CommandError(
         f"Other keys are still needed: {problem} Add the old key (id {', '.join(missing_keys)}) "
-        "after the new one in PGJOBS['ENCRYPTION_KEYS'], and run this command again."
+        "after the new one in PGJOBS['ENCRYPTION_KEYS'], or the old SECRET_KEY to its fallbacks, "
+        "and run this command again."
     )
 
 

@@ -7,7 +7,6 @@ The job's arguments are given as *entries*. Each is ``name=value``, a JSON objec
 from __future__ import annotations
 
 import re
-import shlex
 from argparse import ArgumentParser
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,11 +30,11 @@ from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
 from ..shard_command import DatabaseCommand
-from ..standard_input import read_lines
+from ..standard_input import add_encoding_option, read_lines
 
 _PAIR: Final = re.compile(r"([\w-]+)=(.*)", re.DOTALL)
 
-_OPTIONS: Final = ("tenant", "queue", "priority", "at", "idempotency_key", "tags")
+_OPTIONS: Final = ("tenant", "queue", "priority", "at", "unique_key", "idempotency_key", "tags")
 
 
 class Command(DatabaseCommand):
@@ -64,11 +63,15 @@ class Command(DatabaseCommand):
             "--at", type=future, help="Earliest start, such as 2026-02-28T03:00 or 2h (from now)."
         )
         parser.add_argument(
+            "--unique-key", metavar="KEY", help="Add no job if an unfinished one has this key."
+        )
+        parser.add_argument(
             "--idempotency-key",
             metavar="KEY",
-            help="Add no job if an unfinished one has this key.",
+            help="Add no job if one has had this key within the job's unique_for.",
         )
         parser.add_argument("--tag", action=Many, dest="tags", metavar="TAG", help="Add a tag.")
+        add_encoding_option(parser)
         add_reason_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -76,7 +79,7 @@ class Command(DatabaseCommand):
         entries = [
             entry
             for argument in options["arguments"]
-            for entry in _expand_standard_input(argument)
+            for entry in _expand_standard_input(argument, options["encoding"])
         ]
         arguments = _read_all(definition, entries)
         _check_task_call(definition, arguments)
@@ -111,11 +114,11 @@ def _tenant_with_key(value: object) -> int:
     return with_entered_key(tenant(value), str(value))
 
 
-def _expand_standard_input(argument: Any) -> list[Any]:
+def _expand_standard_input(argument: Any, encoding: str) -> list[Any]:
     """Replace ``-`` with standard input: a JSON object, or one ``name=value`` per line."""
     if argument != "-":
         return [argument]
-    lines = read_lines("Arguments, one NAME=VALUE per line. End with Ctrl-D:")
+    lines = read_lines("Arguments, one NAME=VALUE per line. End with Ctrl-D:", encoding)
     text = "\n".join(lines)
     if not text.strip():
         raise CommandError("Standard input has no arguments.")
@@ -129,20 +132,22 @@ def _read_line(number: int, line: str) -> str | dict[str, str]:
     """Return the entry on a line of standard input. Only a quoted value can have a comment."""
     name, sign, value = line.partition("=")
     name = name.strip()
-    if not value.lstrip().startswith(("'", '"')):
+    quote = value.lstrip()[:1]
+    if quote not in {"'", '"'}:
         if re.search(r"\s#", value):
             raise CommandError(
                 f"Line {number}: '#' could be text, or start a comment. Put the value in quotes."
             )
         return f"{name}{sign}{value.lstrip()}"
-    try:
-        (text,) = shlex.split(value, comments=True)
-    except ValueError:
+    rest = value.lstrip()[1:]
+    ends = [match.start() for match in re.finditer(rf"{quote}(?:\Z|\s+#)", rest)]
+    if len(ends) != 1:
         raise CommandError(
-            f"Line {number}: the value starts with a quote, so all of it must be inside one pair."
-        ) from None
+            f"Line {number}: it is unclear where the quoted value ends. Put the same quote at its "
+            "end, and any comment on a line of its own. If the value has a '#', try JSON."
+        )
     # As a string in JSON, it stays text unless the parameter has another type.
-    return {name: text}
+    return {name: rest[: ends[0]]}
 
 
 def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:

@@ -21,22 +21,23 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from ...arguments.typed_text import read_alternatives
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...monitoring.database.schema import require_schema
-from ...operations.actions.erasure import Erasure, Person, erase, preview
+from ...operations.actions.erasure import Erasure, ErasurePreview, Person, erase, preview
 from ...operations.actions.reasons import check_reason
 from ...operations.actions.tenant_erasure import erase_tenant, preview_tenant
 from ...operations.privacy.blanks import find_blanks, is_blank_tag
 from ...operations.privacy.task_search import task_parameter_names
-from ...utils.parsing import parse_integer, parse_list
+from ...utils.parsing import ParseError, parse_integer, parse_list
 from ...utils.parsing.suggestions import nearest
 from ..arguments import tenant
 from ..erasure_list import ErasureList, ListReview, find_lines_to_check, parse_erasure_list
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
-from ..standard_input import read_lines
+from ..standard_input import add_encoding_option, read_lines
 
 #: Matches an id or an email address, but not the parts of a name or a postal address.
 _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
@@ -103,6 +104,7 @@ class Command(ShardCommand):
             help="Also delete argument files that may be another installation's, as after a "
             "restore. Never use this in a copy of the database.",
         )
+        add_encoding_option(parser)
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
@@ -119,6 +121,7 @@ class Command(ShardCommand):
         with showing_progress(self.stderr, "Nothing was changed."):
             for warning in _find_misspellings(persons):
                 self.warn(warning)
+            _refuse_unreadable_arguments(persons)
             if erasure_list:
                 persons += self._review(erasure_list, persons, chosen_shards(options))
             if not persons:
@@ -165,16 +168,23 @@ class Command(ShardCommand):
         review.check_entries()
         if review.unmatched:
             numbers = ", ".join(map(str, review.unmatched))
+            if not all((persons_by_line[line].text or "").isascii() for line in review.unmatched):
+                self.warn("With a wrong --encoding, names with accents match nothing.")
             self.warn(f"These lines of the input match no job or schedule: {numbers}.")
         return list(persons_by_line.values())
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
         if options["dry_run"] or self.is_interactive(options):
-            count = self._preview(options)
+            previewed = self._preview(options)
+            count = previewed.jobs + previewed.schedules
+            cancelled = [f"would cancel: {job}" for job in previewed.cancelled]
             if options["dry_run"]:
-                self.write({"matching": count}, [f"would erase: {count}"], options)
+                summary = {"matching": count, "cancelled": previewed.cancelled}
+                self.write(summary, [f"would erase: {count}", *cancelled], options)
                 return
+            for line in cancelled:
+                self.warn(line)
             self.ask(f"Matching jobs and schedules: {count:,}. Permanently erase the data?")
         is_for_tenant = options["tenant"] is not None
         keywords = {"reason": options["reason"], "all_files": options["all_files"]}
@@ -193,11 +203,10 @@ class Command(ShardCommand):
         self._warn_of_leftovers(erasure)
         self._require_complete(erasure)
 
-    def _preview(self, options: dict[str, Any]) -> int:
-        """Count the jobs and schedules to erase, and warn of what would be left."""
+    def _preview(self, options: dict[str, Any]) -> ErasurePreview:
+        """Find the jobs and schedules to erase, and warn of what would be left."""
         if options["tenant"] is not None:
-            previewed = preview_tenant(shell_user(), options["tenant"])
-            return previewed.jobs + previewed.schedules
+            return preview_tenant(shell_user(), options["tenant"])
         with showing_progress(self.stderr, "Nothing was changed."):
             previewed = preview(*options["persons"])
         # A tenant's key is the string, such as an email address, that its id stands for.
@@ -213,7 +222,7 @@ class Command(ShardCommand):
             self.warn(_describe_doubts(doubts))
         elif not (previewed.jobs or previewed.tenant_keys or previewed.records):
             self.warn(_NOTHING_MATCHED)
-        return previewed.jobs
+        return previewed
 
     def _warn_of_leftovers(self, result: Erasure) -> None:
         """Warn of data that may remain."""
@@ -331,7 +340,7 @@ def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | 
             raise CommandError("--confirm-line needs a list. Pass one with --text -.")
         return None
     prompt = "Texts to erase, one per line. End with an empty line:"
-    lines = read_lines(prompt, until_empty_line=True)
+    lines = read_lines(prompt, options["encoding"], until_empty_line=True)
     return parse_erasure_list(lines, confirmed=confirmed, may_be_empty=may_be_empty)
 
 
@@ -353,6 +362,34 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
             continue
         if suggestion := _find_lowercase_tag(tag):
             yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
+
+
+def _refuse_unreadable_arguments(persons: list[Person]) -> None:
+    """Raise CommandError for a value that matches nothing, and that its parameter can't take.
+
+    An ambiguous date such as 03/04/1990 would otherwise be searched for as text.
+    """
+    for person in persons:
+        for name, value in person.arguments.items():
+            error = _find_parse_error(name, value) if isinstance(value, str) else None
+            # A value with commas may be a list, which _split_at_commas() reports.
+            parts = [person, *_split_person(person)]
+            if error and not any(map(_matches_anything, parts)):
+                raise CommandError(f"--argument {name}: {error} Nothing was changed.")
+
+
+def _find_parse_error(name: str, text: str) -> ParseError | None:
+    """Return why the jobs with this parameter all refuse the text, or else None."""
+    error = None
+    for job in registry:
+        if name in job.call_signature.parameters:
+            try:
+                read_alternatives(job.annotation_source(name), name, text)
+            except ParseError as caught:
+                error = caught
+            else:
+                return None
+    return error
 
 
 def _find_lowercase_tag(tag: str) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections import defaultdict
 from heapq import merge
 from itertools import islice
 from typing import Any, Final
@@ -12,8 +13,10 @@ from django.db.models.lookups import In
 from django.utils.text import Truncator
 
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...models.steps import current_waits, is_waiting
 from ...monitoring.database.schema import require_schema
 from ...monitoring.durations import local_time
+from ...monitoring.jobs.steps import count_waits
 from ...monitoring.tenant_keys import tenant_labels_for_jobs
 from ...operations.job_names import selected_names
 from ...operations.tenant_names import format_tenant
@@ -52,6 +55,14 @@ class Command(ShardCommand):
         parser.add_argument(
             "--task-id", action=Many, metavar="ID", help="Only the Celery tasks with these ids."
         )
+        parser.add_argument(
+            "--wait", action=Many, metavar="NAME", help="Only the workflows at these waits."
+        )
+        parser.add_argument(
+            "--count-waits",
+            action="store_true",
+            help="Instead of the jobs, list each wait with its number of workflows.",
+        )
         add_period_options(parser, "enqueued (if finished: finished)")
         parser.add_argument(
             "--limit", type=positive, default=50, help="Maximum number of jobs. Defaults to 50."
@@ -65,19 +76,41 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
+        if options["count_waits"]:
+            self._write_wait_counts(options)
+            return
         jobs = _read_newest_jobs(options)
         errors = _read_errors(jobs)
+        waits = _read_waits(jobs)
         if options["json"]:
             self.stdout.write(
-                as_json([summarize_job(job) | {"error": errors[job.pk]} for job in jobs])
+                as_json(
+                    [
+                        summarize_job(job) | {"error": errors[job.pk], "waits": waits[job.pk]}
+                        for job in jobs
+                    ]
+                )
             )
             return
-        titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
+        titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "WAIT", "ERROR")
         names = tenant_labels_for_jobs(jobs, shows_payloads=True)
-        write_table(self.stdout, titles, (_job_row(job, errors[job.pk], names) for job in jobs))
+        rows = (_job_row(job, waits[job.pk], errors[job.pk], names) for job in jobs)
+        write_table(self.stdout, titles, rows)
+
+    def _write_wait_counts(self, options: dict[str, Any]) -> None:
+        counts = count_waits(_select(ActiveJob, "created_at", options))
+        if options["wait"]:
+            counts = counts.filter(name__in=options["wait"])
+        rows = counts[: options["limit"]]
+        if options["json"]:
+            self.stdout.write(as_json([{"wait": name, "jobs": jobs} for name, jobs in rows]))
+        else:
+            write_table(self.stdout, ("WAIT", "JOBS"), rows)
 
 
-def _job_row(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, str]) -> Any:
+def _job_row(
+    job: ActiveJob | CompletedJob, waits: list[str], error: str | None, names: dict[int, str]
+) -> Any:
     event, time = most_relevant_time(job)
     return (
         job.pk,
@@ -86,6 +119,7 @@ def _job_row(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, 
         job.queue_name,
         format_tenant(job.tenant_id, names) if job.tenant_id else None,
         job.job_name,
+        ", ".join(waits) or None,
         error and Truncator(" ".join(error.split())).chars(_ERROR_WIDTH),
     )
 
@@ -96,7 +130,7 @@ def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]
     querysets = []
     if any(status not in FINAL for status in statuses):
         querysets.append(_select_newest(ActiveJob, "created_at", options))
-    if any(status in FINAL for status in statuses):
+    if any(status in FINAL for status in statuses) and not options["wait"]:
         querysets.append(_select_newest(CompletedJob, "completed_at", options))
     newest = merge(*querysets, key=lambda job: job.pk, reverse=True)
     # A job that finished between the two queries is in both. The later row wins.
@@ -105,6 +139,11 @@ def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]
 
 def _select_newest(model: type[Any], time_column: str, options: dict[str, Any]) -> Any:
     """Return a queryset of the newest jobs in one table that match the options."""
+    large = (field.name for field in model._meta.fields if field.name in LARGE_COLUMNS)
+    return _select(model, time_column, options).defer(*large).order_by("-pk")[: options["limit"]]
+
+
+def _select(model: type[Any], time_column: str, options: dict[str, Any]) -> Any:
     filters = {
         f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]
     }
@@ -115,8 +154,19 @@ def _select_newest(model: type[Any], time_column: str, options: dict[str, Any]) 
     jobs = model.objects.filter(**filters)
     if task_ids := options["task_id"]:
         jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
-    large = (field.name for field in model._meta.fields if field.name in LARGE_COLUMNS)
-    return jobs.defer(*large).order_by("-pk")[: options["limit"]]
+    if options["wait"]:
+        jobs = jobs.filter(is_waiting(name__in=options["wait"]))
+    return jobs
+
+
+def _read_waits(jobs: list[ActiveJob | CompletedJob]) -> defaultdict[int, list[str]]:
+    """Return the names of the waits that each job is suspended at, by id."""
+    ids = [job.pk for job in jobs if job.status == JobStatus.RETRYABLE]
+    waits = current_waits(job_id__in=ids).order_by("position")
+    names = defaultdict(list)
+    for job_id, name in waits.values_list("job_id", "name"):
+        names[job_id].append(name)
+    return names
 
 
 def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:

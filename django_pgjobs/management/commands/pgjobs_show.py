@@ -14,6 +14,7 @@ from django.core.management.base import CommandError
 from ...arguments.guards import unguard_payload, unguard_value
 from ...celery.display import readable_arguments, show_call
 from ...celery.messages import find_task_id, read_call
+from ...definitions.privacy.encryption import decrypt_automatic
 from ...definitions.privacy.masking import mask, redact_arguments, show_arguments
 from ...exceptions import OperationError
 from ...handler.encryption import RESULT, show_log
@@ -147,14 +148,18 @@ def _job_details(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
     details["idempotency_key"] = job.idempotency_key
-    details["payload"] = redact_arguments(job.job_name, job.payload)
+    # Declared encryption hides an argument from this command. A password is only masked.
+    payload = job.payload
+    if isinstance(payload, dict):
+        payload = payload | decrypt_automatic(payload)
+    details["payload"] = redact_arguments(job.job_name, payload)
     details["result"] = result_data_for_display(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
     output = show_output(job)
     details["output"] = output if output["text"] else None
     if (task_id := find_task_id(job.meta)) is None:
         return details
-    call = read_call(job.payload)
+    call = read_call(payload)
     readable = {"retries": call.retries, "arguments": readable_arguments(call)} if call else {}
     return {"task_id": task_id, **readable, **details}
 

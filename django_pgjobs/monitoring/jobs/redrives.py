@@ -24,7 +24,7 @@ from .repairs import (
     find_repeated_failure,
     warn_of_repeats,
 )
-from .steps import find_failed_step
+from .steps import find_failed_step, unread_messages
 
 
 def warn_of_interruption(error_class: str | None) -> str:
@@ -75,6 +75,8 @@ def _warn_of_fallback(job: CompletedJob) -> str:
 def _advise_on_steps(job: CompletedJob, how_to_retry: str) -> list[str]:
     """Name the step that a job has failed in, and say what a redrive would repeat."""
     warnings = [*describe_unreached(job), *warn_of_repeats(job), *describe_hooks(job)]
+    if unread_messages(job).exists():
+        warnings.append(_("It has unread messages, which are kept for a retry."))
     if repeated := find_repeated_failure(job):
         return [explain_repeated_failure(job, repeated), *warnings]
     step = find_failed_step(job) if job.status == JobStatus.DEAD else None

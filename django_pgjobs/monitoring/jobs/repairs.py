@@ -20,10 +20,11 @@ from ...handler.steps.values import FAILED, StepCipher
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep, is_unfinished, unreached_steps
-from ...operations.actions.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE
+from ...operations.actions.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE, SAW_CANCELLATION
 from ...states import EndReason, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
+from ...store.steps import PATCH
 from ...utils.translation import gettext as _
 from ..database.findings import format_number
 from ..status.remedies import Action, Remedy, remedy
@@ -65,7 +66,7 @@ def _find_outdated_wait(job: CompletedJob) -> JobStep | None:
 
     The step has saved that job's old failure, which a replay would see again.
     """
-    step = steps_of(job).filter(error=None).defer("result").last()
+    step = steps_of(job).filter(error=None).exclude(kind=PATCH).defer("result").last()
     if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
         return None
     id_column = "batch_id" if step.kind == "batch" else "pk"
@@ -109,7 +110,8 @@ def describe_retry(job: BaseJob) -> list[str]:
     return [
         *([explain_repeated_failure(job, repeated)] if repeated else []),
         *_describe_steps(
-            _("Steps that will run again (%(count)s): %(names)s."), steps.filter(is_unfinished())
+            _("Steps that will run again (%(count)s): %(names)s."),
+            steps.filter(is_unfinished() & ~SAW_CANCELLATION),
         ),
         *warn_of_repeats(job),
         *_describe_kept(steps),
@@ -147,16 +149,22 @@ def warn_of_repeats(job: BaseJob) -> Iterator[str]:
         "is done."
     )
     unknown = _(
-        "Step %(names)s has max_attempts=1 and was started, but its outcome is unknown. A retry "
+        "Step %(names)s must not run twice and was started, but its outcome is unknown. A retry "
         "calls it again, so first check whether it has had its effect. If it has, change the "
         "step to skip work that is done."
+    )
+    cancelled = _(
+        "Step %(names)s has max_attempts=1 and saw a cancellation, so its outcome is unknown. A "
+        "plain retry stops there. Check whether it has had its effect, and change the step to "
+        "skip work that is done. Then retry from that step."
     )
     stopped = _(
         "Step %(names)s has stopped early for a cancellation. A retry runs it again from its "
         "start."
     )
     yield from _describe_steps(unstorable, steps.filter(IS_UNSTORABLE))
-    yield from _describe_steps(unknown, steps.filter(HAS_NO_OUTCOME))
+    yield from _describe_steps(unknown, steps.filter(HAS_NO_OUTCOME & ~SAW_CANCELLATION))
+    yield from _describe_steps(cancelled, steps.filter(HAS_NO_OUTCOME & SAW_CANCELLATION))
     yield from _describe_steps(stopped, steps.filter(stopped_early=True))
 
 

@@ -5,7 +5,7 @@ The job that was being cancelled is its *predecessor*. A *hook* is a job's ``on_
 
 from __future__ import annotations
 
-from ...models import ActiveJob
+from ...models import ActiveJob, AuditEntry
 from ...models.internal import JobDependency
 from ...models.jobs import BaseJob, id_of_completing_job
 from ...operations.actions.restart_forecasts import find_restarts
@@ -22,6 +22,15 @@ def describe_predecessor(job: BaseJob) -> list[str]:
     )
     predecessor_id = id_of_completing_job(job)
     return [text % {"job": predecessor_id}] if predecessor_id else []
+
+
+def describe_late_cancellation(job: BaseJob) -> list[str]:
+    """Say if a job completed although it was asked to stop. A worker's role can't read that."""
+    requests = AuditEntry.objects.filter(subject=str(job.pk), act="cancel jobs", jobs=1)
+    during_attempt = requests.filter(acted_at__gt=job.locked_at or job.created_at)
+    if job.status == JobStatus.COMPLETED and during_attempt.exists():
+        return [_("It completed although it was asked to stop.")]
+    return []
 
 
 def warn_of_restart(job: BaseJob) -> list[str]:

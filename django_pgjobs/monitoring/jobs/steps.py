@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Final
 
-from django.db.models import Exists, OuterRef, Q, QuerySet, Subquery
+from django.db.models import BooleanField, Count, Exists, Func, OuterRef, Q, QuerySet, Subquery
 from django.db.models.functions import Coalesce
 from django.db.models.lookups import IsNull
 
@@ -48,6 +48,20 @@ def find_waits(jobs: Iterable[BaseJob]) -> dict[int, JobStep]:
 def find_wait(job: BaseJob) -> JobStep | None:
     """Return the step that a job is waiting in, or None if it is not suspended."""
     return find_waits([job]).get(job.pk)
+
+
+def has_id_in(ids: QuerySet[Any]) -> Func:
+    """Like ``pk__in``, but planned as a lookup of each id, and never as a scan of the table."""
+    any_id = Subquery(ids, template="ANY (ARRAY(%(subquery)s))")
+    template = "%(expressions)s"
+    return Func("pk", any_id, template=template, arg_joiner=" = ", output_field=BooleanField())
+
+
+def count_waits(jobs: QuerySet[Any]) -> QuerySet[Any]:
+    """Return the name of each wait, and how many of the jobs are suspended at it, most first."""
+    waits = current_waits(job_id__in=jobs.order_by().values("pk")).values_list("name")
+    counted: QuerySet[Any] = waits.annotate(jobs=Count("*")).order_by("-jobs", "name")
+    return counted
 
 
 def _current_retries(**lookups: Any) -> QuerySet[JobStep]:

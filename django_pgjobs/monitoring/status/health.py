@@ -13,7 +13,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 import psycopg
 
@@ -85,7 +85,14 @@ from .lateness import (
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .overlap_warnings import with_overlap_warnings
-from .problems import COUNT_AT_MOST, Problem, problem_key, problems_as_dict, with_tenant_names
+from .problems import (
+    COUNT_AT_MOST,
+    DEAD_WITHIN,
+    Problem,
+    problem_key,
+    problems_as_dict,
+    with_tenant_names,
+)
 from .queue_problems import late_tenant_jobs_problem, problems_of_queues
 from .reading import READ_AT_MOST, read_queue_states, read_refused_jobs
 from .roots import CauseTracer
@@ -106,7 +113,6 @@ from .stuck_problems import blocked_problem, failing_problem, missing_job_proble
 from .webhook_problems import WebhookOutage, find_webhook_outage, webhook_outage_problem
 
 __all__ = [
-    "DEAD_WITHIN",
     "READ_AT_MOST",
     "Health",
     "HealthData",
@@ -115,9 +121,6 @@ __all__ = [
     "read_problems_of_tenants",
     "read_queue_states",
 ]
-
-#: How long a dead job is reported as a problem, unless it is redriven.
-DEAD_WITHIN: Final = timedelta(days=1)
 
 
 # No slots, because cached_property needs a __dict__.

@@ -272,7 +272,10 @@ def advice_on_refusal(error_class: str | None) -> Remedy | None:
             "the stored arguments with `upcast`. If the workers run older code, restart them. "
             "The jobs then continue within ten minutes."
         ),
-        exceptions.EncryptionKeyMissing.__name__: _("Add the missing key to `ENCRYPTION_KEYS`."),
+        exceptions.EncryptionKeyMissing.__name__: _(
+            "Give the workers the `SECRET_KEY` or the `ENCRYPTION_KEYS` of the process that "
+            "enqueued the jobs."
+        ),
         exceptions.StorageUnavailable.__name__: _(
             "Fix the storage for large arguments. The jobs will then continue automatically."
         ),

@@ -29,6 +29,9 @@ from .remedies import Remedy
 #: Job counts stop at this number.
 COUNT_AT_MOST: Final = 10_000
 
+#: How long a dead job is reported as a problem, unless it is redriven.
+DEAD_WITHIN: Final = timedelta(days=1)
+
 #: A problem's text lists this many of its consequences.
 _CONSEQUENCES_AT_MOST: Final = 5
 
@@ -63,6 +66,7 @@ class Subject(StrEnum):
     EXPIRED_JOBS = "expired jobs"
     CANCELLED_JOB = "cancelled job"
     AWAITED_MESSAGE = "awaited message"
+    DEAD_JOB = "dead job"
 
 
 class Kind(StrEnum):
@@ -91,6 +95,7 @@ class Kind(StrEnum):
     TENANT_MOVE = "tenant_move"
     DEADLOCK = "deadlock"
     MISNAMED_MESSAGE = "misnamed_message"
+    UNREAD_MESSAGE = "unread_message"
     BLOCKED = "blocked"
     LATE_QUEUE = "late_queue"
     STALLED_BATCH = "stalled_batch"

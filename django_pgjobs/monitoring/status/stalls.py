@@ -1,8 +1,8 @@
 """Stalls: jobs that are never overdue, yet make no progress.
 
-There are five kinds: jobs that keep snoozing, jobs that workers keep interrupting, workflows whose
-message was sent with a misspelled name, jobs that wait for each other (a deadlock), and jobs that
-are *denied* a connection or a process (see denials.py).
+There are six kinds: jobs that keep snoozing, jobs that workers keep interrupting, workflows whose
+message was sent with a misspelled name, dead workflows with unread messages, jobs that wait for
+each other (a deadlock), and jobs that are *denied* a connection or a process (see denials.py).
 
 A problem's ``key`` is the string that identifies it, and its ``cause`` is the key of the problem
 that explains it.
@@ -29,6 +29,7 @@ from .denials import read_denials, with_denials
 from .lateness import MAX_BLOCKERS_PER_GATE, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
 from .problems import (
     COUNT_AT_MOST,
+    DEAD_WITHIN,
     Kind,
     Problem,
     Subject,
@@ -63,6 +64,7 @@ class Stalls:
     unread: list[undone.UnreadMessage]
     deadlocks: list[list[Blocker]]
     denied: list[undone.DeniedJobs]
+    dead_recipients: list[undone.DeadRecipients]
 
 
 def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) -> Stalls:
@@ -83,6 +85,9 @@ def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) 
         unread=[message for message in unread if message.job_name not in expected],
         deadlocks=list(_find_cycles(_read_wait_graph(connection))),
         denied=read_denials(connection, now),
+        dead_recipients=undone.list_dead_recipients(
+            connection, since=now - DEAD_WITHIN, limit=COUNT_AT_MOST
+        ),
     )
 
 
@@ -136,6 +141,7 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
         if meant := find_misspelled(message.sent_as, message.topics):
             problems.append(_message_problem(message, meant))
             causes[message.job_id] = problems[-1].key
+    problems += map(_dead_recipients_problem, stalls.dead_recipients)
     for jobs in stalls.snoozing:
         # ``longest`` is the most time that a recent job with this name took to finish.
         if jobs.age > max(_SNOOZING_TARGET_FACTOR * jobs.target, 2 * jobs.longest):
@@ -193,6 +199,25 @@ def _message_problem(message: undone.UnreadMessage, meant: str) -> Problem:
         is_error=True,
         age=message.age,
         private=(repr(message.sent_as), repr(meant)),
+    )
+
+
+def _dead_recipients_problem(jobs: undone.DeadRecipients) -> Problem:
+    text = ngettext(
+        "%(count)s dead job (%(name)s) has an unread message.",
+        "%(count)s dead jobs (%(name)s) have unread messages.",
+        jobs.count,
+    )
+    advice = _("A retry receives them. To see what it would do: `manage.py pgjobs_why %(id)d`")
+    return build_problem(
+        text % {"count": format_job_count(jobs.count), "name": jobs.job_name},
+        remedy(advice, id=jobs.job_id),
+        kind=Kind.UNREAD_MESSAGE,
+        key=problem_key(Kind.UNREAD_MESSAGE, jobs.job_name),
+        subject=Subject.DEAD_JOB,
+        job_id=jobs.job_id,
+        is_error=True,
+        size=jobs.count,
     )
 
 

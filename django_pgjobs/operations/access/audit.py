@@ -88,9 +88,11 @@ def record(
     return entry
 
 
-def record_jobs(actor: Actor, act: str, jobs: Sequence[_Job], reason: str, **details: Any) -> None:
+def record_jobs(
+    actor: Actor, act: str, jobs: Sequence[_Job], reason: str, *, subject: str = "", **details: Any
+) -> None:
     """Like ``record``, for the jobs that a statement has changed. Without any, write nothing."""
     if jobs:
         ids = [job.id for job in jobs]
         tenants = {job.tenant_id for job in jobs}
-        record(actor, act, ids=ids, tenants=tenants, reason=reason, details=details)
+        record(actor, act, subject, ids=ids, tenants=tenants, reason=reason, details=details)

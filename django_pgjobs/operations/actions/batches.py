@@ -36,7 +36,12 @@ from .selection import BATCH
 
 
 def cancel_batch(
-    actor: Actor, batch_id: int, *, reason: str = "", children: bool = False
+    actor: Actor,
+    batch_id: int,
+    *,
+    reason: str = "",
+    children: bool = False,
+    skip_hooks: bool = False,
 ) -> Cancellation:
     """Cancel a batch for the actor's tenants. Nothing changes if they have no unfinished member.
 
@@ -51,7 +56,7 @@ def cancel_batch(
     parts: list[Cancellation] = []
     ids = begin_cancellation(actor, batch_id, reason=reason)
     while ids:
-        parts.append(cancel_part(actor, ids, reason=reason))
+        parts.append(cancel_part(actor, ids, reason=reason, skip_hooks=skip_hooks))
         # ``BATCH`` is the size of a full part. A shorter one is the last.
         if len(ids) != BATCH:
             break

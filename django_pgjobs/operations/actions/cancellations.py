@@ -19,7 +19,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import chain
 from secrets import token_urlsafe
-from typing import Final
+from typing import Any, Final
 
 from django.db import transaction
 from django.db.models import QuerySet
@@ -35,10 +35,16 @@ from ...schema.gate_names import SUPERSEDED
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled
-from ...store.children import check_children, list_children, request_cancellation, schedule_sweeps
+from ...store.children import (
+    SKIPS_HOOKS,
+    check_children,
+    list_children,
+    request_cancellation,
+    schedule_sweeps,
+)
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
-from ...store.gates.hooks import declare_task_hooks
+from ...store.gates.hooks import declare_task_hooks, mark_skipped_hooks
 from ...store.keys import find_next_runs, unlink_next_runs
 from ...store.replacement import find_superseded
 from ...store.shards.ids import find_known_ids
@@ -83,22 +89,27 @@ class Cancellation(Result):
     skipped: list[JobId]
 
 
-def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
+def cancel(
+    actor: Actor, ids: Iterable[int], *, reason: str = "", skip_hooks: bool = False
+) -> Cancellation:
     """Cancel unfinished jobs. The reason is stored on each job, truncated to 10,000 bytes.
 
     A job that was cancelled because of its parents counts as cancelled by this call, and no longer
     comes back when they are redriven.
 
+    With ``skip_hooks``, no ``on_failure`` hook runs for these jobs, or for those that are
+    cancelled because of them.
+
     Raises:
         PermissionRequired: the actor may not cancel jobs.
         OperationError: an id isn't a positive integer, or the reason is invalid.
     """
-    return cancel_with_cause(actor, ids, Cause(), reason=reason)
+    return cancel_with_cause(actor, ids, Cause(), reason=reason, skip_hooks=skip_hooks)
 
 
 @on_shards_of_jobs
 def cancel_with_cause(
-    actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str
+    actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str, skip_hooks: bool = False
 ) -> Cancellation:
     """Like ``cancel``, with the end reason to store."""
     require(actor, CANCEL_JOB)
@@ -107,7 +118,9 @@ def cancel_with_cause(
     text = format_attribution("Cancelled", actor, reason)
     jobs_by_id = retry_until_unlocked(
         ids_in_tenant_scope(actor, job_ids),
-        lambda missing: _cancel_unlocked(actor, dict.fromkeys(missing, cause), text, reason),
+        lambda missing: _cancel_unlocked(
+            actor, dict.fromkeys(missing, cause), text, reason, skip_hooks=skip_hooks
+        ),
         _find_timeouts,
     )
     return _signal_and_summarize(job_ids, jobs_by_id)
@@ -181,7 +194,7 @@ def send_cancelled(ids: list[JobId]) -> None:
 
 
 def _cancel_unlocked(
-    actor: Actor, causes: dict[JobId, Cause], text: str, reason: str
+    actor: Actor, causes: dict[JobId, Cause], text: str, reason: str, *, skip_hooks: bool = False
 ) -> list[CancelledJob]:
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks.
 
@@ -192,13 +205,21 @@ def _cancel_unlocked(
         _spare_own_replacements(ids)
         declare_task_hooks(get_connection(), ids)
         next_runs = find_next_runs(get_connection(), ids)
-        jobs = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
+        # A job that was locked has no mark, so it waits for the next try even if it's free now.
+        ready_ids = mark_skipped_hooks(get_connection(), ids) if skip_hooks else ids
+        jobs = cancel_jobs(get_connection(), ready_ids, reason=text, causes=causes)
         # The other jobs may be superseded, or already cancelled because a parent failed. For the
         # latter, make the cancellation a manual one, which a redrive of the parent won't undo.
         if other_ids := sorted(set(ids) - {job.id for job in jobs}):
             superseded, _ = cancel_superseded(get_connection(), other_ids)
             jobs += superseded + keep_cancelled(get_connection(), other_ids, reason=text)
-        record_jobs(actor, "cancel jobs", jobs, reason)
+        details: dict[str, Any] = {"skip_hooks": True} if skip_hooks else {}
+        running = [job for job in jobs if job.status == JobStatus.RUNNING]
+        ended = [job for job in jobs if job.status != JobStatus.RUNNING]
+        record_jobs(actor, "cancel jobs", ended, reason, **details)
+        for job in running:
+            # It may still complete. Its page then finds the request by the subject.
+            record_jobs(actor, "cancel jobs", [job], reason, subject=str(job.id), **details)
         cancel_next_runs(actor, next_runs, jobs, text, reason)
     # A handler may cancel its own job and then enqueue another in its place. Remember the
     # cancellation, so that the enqueue can tell.
@@ -242,7 +263,9 @@ def cancel_next_runs(
         _signal_and_summarize(causes, {job.id: job for job in jobs})
 
 
-def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:
+def cancel_matching(
+    actor: Actor, wanted: UnfinishedFilter, *, reason: str = "", skip_hooks: bool = False
+) -> Cancellation:
     """Cancel the unfinished jobs that match a filter, except those enqueued after the call starts.
 
     Each batch is committed separately, unless the caller has opened a transaction.
@@ -250,11 +273,13 @@ def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "")
     Raises:
         PermissionRequired: the actor may not cancel jobs.
     """
-    return Cancellation.sum(iter_cancellations(actor, wanted, reason=reason))
+    return Cancellation.sum(
+        iter_cancellations(actor, wanted, reason=reason, skip_hooks=skip_hooks)
+    )
 
 
 def iter_cancellations(
-    actor: Actor, wanted: UnfinishedFilter, *, reason: str = ""
+    actor: Actor, wanted: UnfinishedFilter, *, reason: str = "", skip_hooks: bool = False
 ) -> Iterator[Cancellation]:
     """Like ``cancel_matching``, but lazy: each iteration cancels one batch.
 
@@ -263,14 +288,19 @@ def iter_cancellations(
     """
     require(actor, CANCEL_JOB)
     require_selection(wanted)
-    return (cancel(actor, part, reason=reason) for part in find_batches(actor, wanted))
+    return (
+        cancel(actor, part, reason=reason, skip_hooks=skip_hooks)
+        for part in find_batches(actor, wanted)
+    )
 
 
-def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
+def cancel_with_children(
+    actor: Actor, ids: Iterable[int], *, reason: str = "", skip_hooks: bool = False
+) -> Cancellation:
     """Cancel jobs and their children, including later ones. Raises as ``cancel`` does."""
-    cancellation = cancel(actor, ids, reason=reason)
+    cancellation = cancel(actor, ids, reason=reason, skip_hooks=skip_hooks)
     named_ids = [*cancellation.cancelled, *cancellation.requested, *cancellation.skipped]
-    token = token_urlsafe(6)
+    token = (SKIPS_HOOKS if skip_hooks else "") + token_urlsafe(6)
     tenants = tenant_scope(actor)
     with on_shard(None):
         known_ids = ask_each(

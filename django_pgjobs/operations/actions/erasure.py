@@ -40,6 +40,7 @@ from ..access.audit import record
 from ..access.tenants import tenant_scope
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from ..dependents import list_cancelled_with
 from ..privacy.admin_log import erase_names
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
@@ -165,6 +166,18 @@ class Erasure:
     records: int = field(default=0, metadata=ADDED_FIELD)
 
 
+@dataclass(slots=True, kw_only=True)
+class ErasurePreview(Erasure):
+    """What an erasure would do.
+
+    Attributes:
+        cancelled: up to 1,000 unfinished jobs that it would cancel, and as many of their
+            dependents and callbacks, as in "#7 send_report". A full list ends in "possibly more".
+    """
+
+    cancelled: list[str] = field(default_factory=list)
+
+
 def erase(
     actor: Actor, person: Person, *others: Person, reason: str = "", all_files: bool = False
 ) -> Erasure:
@@ -201,7 +214,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     search.tenant_keys.erase_from_schedules()
     # Cancel before the slow search of the history, so that no matching job starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
-    matching_ids, schedule_ids = search.find_all()
+    matching_ids, _schedule_ids = search.find_all()
     # The keys go first: if this process is killed, nothing in an erased job would lead to them.
     keys = GateKeys(search, matching_ids)
     erasure.entries = keys.erase()
@@ -209,6 +222,8 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     # Other jobs lose only their tenant's key, if that is one of the texts.
     search.tenant_keys.erase_from_jobs()
     erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
+    # A job that was running may have saved another one.
+    schedule_ids = search.find_schedules()
     with transaction.atomic(using=connection.alias):
         delete_schedules(schedule_ids, erasure)
         _erase_outside_jobs(actor, search, reason, erasure)
@@ -273,7 +288,7 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
 
 
 @on_all_shards
-def preview(*persons: Person) -> Erasure:
+def preview(*persons: Person) -> ErasurePreview:
     """Search like ``erase``, but change nothing.
 
     In the result, ``jobs`` includes schedules, and ``records`` includes audit log entries.
@@ -286,8 +301,9 @@ def preview(*persons: Person) -> Erasure:
     jobs, schedules = search.find_all()
     ids = {*jobs, *find_erasable_hooks(jobs)}
     total = len(ids) + len(schedules + search.find_results_without_job())
-    previewed = Erasure(
+    previewed = ErasurePreview(
         jobs=total,
+        cancelled=list_cancelled_with(ActiveJob.objects.filter(pk__in=ids)),
         tenant_keys=search.tenant_keys.count_jobs(without=ids),
         uncertain=search.find_doubtful(ids),
         uncertain_records=search.find_doubtful_records(ids) + GateKeys(search, jobs).doubtful,
@@ -387,12 +403,14 @@ def delete_files_of(ids: list[JobId], *, all_files: bool) -> list[str]:
     return sorted(foreign_files)
 
 
-def delete_schedules(ids: list[int], erasure: Erasure) -> None:
-    """Delete schedules. Those that are declared in code are only listed in ``erasure``."""
+def delete_schedules(ids: list[int], erasure: Erasure) -> int:
+    """Delete and count schedules. Those declared in code are only listed in ``erasure``."""
     rows = CronSchedule.objects.filter(pk__in=ids)
     declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}
     erasure.declared = list(declared.values())
     if deleted := [str(pk) for pk in ids if pk not in declared]:
         about_them = Q(content_type__model=CronSchedule._meta.model_name, object_id__in=deleted)
         erase_names(lambda entries: entries.filter(about_them), erasure.unreached)
-    erasure.schedules, _ = rows.exclude(pk__in=declared).delete()
+    count, _ = rows.exclude(pk__in=declared).delete()
+    erasure.schedules += count
+    return count

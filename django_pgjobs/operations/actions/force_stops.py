@@ -29,6 +29,7 @@ from ...store.administer import cancel_jobs
 from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
 from ...store.finish import UnsuccessfulEnding, end_attempts
+from ...store.gates.hooks import mark_skipped_hooks
 from ...store.hung_jobs import cancel_job_queries, end_sessions
 from ...store.keys import find_next_runs
 from ...store.monitoring.jobs import find_locker
@@ -54,7 +55,14 @@ _TRIES_BEFORE_ENDING_SESSIONS: Final = 3
 _ROLLBACK_GRACE: Final = 0.25
 
 
-def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: str = "") -> bool:
+def force_stop(
+    actor: Actor,
+    job_id: int,
+    *,
+    run_again: bool = False,
+    reason: str = "",
+    skip_hooks: bool = False,
+) -> bool:
     """Cancel a running job immediately. Return False if it isn't running.
 
     The attempt is recorded as a lost lease, so that the worker interrupts its handler as far as
@@ -82,7 +90,7 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
         for tries in range(1, _TRIES + 1):
             if run_again and _restart(actor, JobId(job_id), text, reason):
                 return True
-            if not run_again and _stop(actor, JobId(job_id), text, reason):
+            if not run_again and _stop(actor, JobId(job_id), text, reason, skip_hooks=skip_hooks):
                 transaction.on_commit(end_its_sessions, using=get_connection().alias)
                 return True
             # The try failed. Give up if the job has finished or was superseded meanwhile.
@@ -108,9 +116,11 @@ def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
     return job
 
 
-def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
+def _stop(actor: Actor, job_id: JobId, text: str, reason: str, *, skip_hooks: bool) -> bool:
     """Cancel the job and end its attempt, if it still has one. Return False if it is locked."""
     with transaction.atomic(using=get_connection().alias):
+        if skip_hooks and not mark_skipped_hooks(get_connection(), [job_id]):
+            return False
         cancelled = cancel_jobs(get_connection(), [job_id], reason=text)
         if not cancelled:
             return False

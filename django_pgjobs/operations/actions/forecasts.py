@@ -55,6 +55,7 @@ RUNNING: Final = gettext_noop("The job is running.")
 FINISHED: Final = gettext_noop("The job has finished.")
 EXPIRING: Final = gettext_noop("The job expires before that time.")
 SUSPENDED: Final = gettext_noop("The workflow continues when its wait is over.")
+NOT_WAITING: Final = gettext_noop("The job is not a waiting workflow.")
 ALREADY_THERE: Final = gettext_noop("The job is already there.")
 NOT_FAILED: Final = gettext_noop("The job is neither dead nor cancelled.")
 ERASED: Final = gettext_noop("Its arguments were erased, so it can't be retried.")
@@ -95,11 +96,11 @@ class Forecast(NamedTuple):
     notes: Remarks = ()
 
 
-def forecast_cancel(batches: Batches) -> Forecast:
+def forecast_cancel(batches: Batches, *, skip_hooks: bool = False) -> Forecast:
     """Return the jobs that it is too late to cancel, and notes on those that start a hook."""
     too_late: list[JobId] = []
     with_hook: list[JobId] = []
-    names = names_with_hooks()
+    names = [] if skip_hooks else names_with_hooks()
     for ids in batches:
         finished = {pk for pk, why in _running_or_finished(ids) if why == FINISHED}
         # A job that was cancelled because of its parents can still be cancelled manually, which
@@ -136,6 +137,15 @@ def forecast_reschedule(batches: Batches, at: datetime | str | None = None) -> F
         skips |= {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
         skips |= dict(_running_or_finished(ids))
     return Forecast(skips.items())
+
+
+def forecast_replay(batches: Batches) -> Forecast:
+    """Return the jobs that ``replay_workflows`` would skip."""
+    skips: list[tuple[JobId, str]] = []
+    for ids in batches:
+        waiting = set(current_waits(job_id__in=ids).values_list("job_id", flat=True))
+        skips += ((pk, NOT_WAITING) for pk in ids if pk not in waiting)
+    return Forecast(skips)
 
 
 def forecast_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Forecast:

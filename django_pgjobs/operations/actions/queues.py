@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from django.db import transaction
+from django.db.models import QuerySet
 from django.db.models.functions import Now
 from django.utils import timezone
 
@@ -171,8 +172,10 @@ def pause_job(
     names = selected_names(name)
     check_reason(reason)
     check_until(until)
+    definition = registry.find(names[0])
     values = {
         "job_names": list(names),
+        "is_of_former_name": definition is not None and definition.name != names[0],
         "paused_by": actor_name(actor),
         "pause_reason": reason,
         "paused_until": until,
@@ -227,12 +230,32 @@ def change_pause(
         PermissionRequired: the actor may not pause queues.
         OperationError: the reason is invalid, or ``until`` is in the past.
     """
+    pauses = QueueConfig.objects.filter(paused=True)
+    return _change_end(actor, "change queue", pauses, queue_name, until=until, reason=reason)
+
+
+@on_all_shards
+def change_job_pause(actor: Actor, name: str, *, until: datetime | None, reason: str = "") -> bool:
+    """Like ``change_pause``, for the pause of a job name."""
+    return _change_end(
+        actor, "change pause", JobPause.objects.all(), name, until=until, reason=reason
+    )
+
+
+def _change_end(
+    actor: Actor,
+    act: str,
+    pauses: QuerySet[Any],
+    name: str,
+    *,
+    until: datetime | None,
+    reason: str,
+) -> bool:
     require(actor, PAUSE_QUEUE)
     check_reason(reason)
     check_until(until)
     with transaction.atomic(using=get_connection().alias):
-        if not QueueConfig.objects.filter(pk=queue_name, paused=True).update(paused_until=until):
+        if not pauses.filter(pk=name).update(paused_until=until):
             return False
-        details = {"until": until and until.isoformat()}
-        record(actor, "change queue", queue_name, reason=reason, details=details)
+        record(actor, act, name, reason=reason, details={"until": until and until.isoformat()})
     return True

@@ -8,14 +8,20 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from django.db import transaction
 from django.db.models import QuerySet
 from django.db.models.functions import Now
 
 from ...conf import get_connection
-from ...definitions.privacy.encryption import upcast_arguments
+from ...definitions.privacy.encryption import (
+    declared_names,
+    encrypted_names,
+    ordered_payload,
+    reencrypt_arguments,
+    upcast_arguments,
+)
 from ...definitions.registry import registry
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...definitions.tenancy.keys import key_to_store
@@ -40,6 +46,7 @@ from ..access.tenants import filter_by_tenants, may_access_tenant, tenant_scope
 from ..all_shards import on_all_shards, on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from ..job_names import name_of_job
+from ..privacy.reencryption import columns_for_payload
 from ..tenant_inputs import resolve_tenant
 from .forecasts import ALREADY_THERE, FINISHED, Batches, Remarks
 from .moves import MOVE_JOB, JobMove
@@ -172,6 +179,10 @@ def _try_to_write(rows: Sequence[Reassignment]) -> bool:
     try:
         with key_lock_timeout():
             reassign_jobs(get_connection(), rows)
+            payloads = {row.id: row.payload for row in rows if row.payload is not None}
+            for job in ActiveJob.objects.filter(pk__in=payloads).only("payload", "meta"):
+                columns = columns_for_payload(job, payloads[JobId(job.pk)])
+                ActiveJob.objects.filter(pk=job.pk).update(**columns)
     except KeyLocked:
         return False
     return True
@@ -236,10 +247,22 @@ def _find_new_tenants(
             refused[job_id] = FORBIDDEN
         elif not is_here or held & {tenant_id, job.tenant_id}:
             refused[job_id] = OTHER_SHARD
+        elif isinstance(job.payload, dict) and declared_names(job.payload):
+            refused[job_id] = BOUND
         else:
             key = key_to_store(new_tenant, registry.load(job.job_name))
-            rows[job_id] = Reassignment(job_id, tenant_id, key)
+            rows[job_id] = Reassignment(job_id, tenant_id, key, _rebind_secrets(job, tenant_id))
     return rows, refused
+
+
+def _rebind_secrets(job: ActiveJob, tenant_id: int) -> dict[str, Any] | None:
+    """Return the payload with its automatic tokens encrypted for another tenant, if it has any."""
+    payload = ordered_payload(job)
+    if not (isinstance(payload, dict) and (names := encrypted_names(payload))):
+        return None
+    return reencrypt_arguments(
+        payload, names, job_name=job.job_name, tenant_id=job.tenant_id, new_tenant_id=tenant_id
+    )
 
 
 def _slots(job: ActiveJob, tenant_id: int) -> tuple[Slot | None, Slot | None]:

@@ -49,7 +49,7 @@ from ...utils.parsing import plain
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
-from ..filters import UnsuccessfulFilter, require_selection
+from ..filters import RedriveFilter, UnsuccessfulFilter, require_selection
 from .batches import resume_batches
 from .reasons import check_reason
 from .results import Result
@@ -260,6 +260,8 @@ def redrive_matching(
 ) -> Redrive:
     """Redrive the dead or cancelled jobs that match a filter, each at most once.
 
+    The jobs of an offboarded tenant are left out.
+
     Args:
         rate: the maximum number of jobs per second, to protect the services that they call.
 
@@ -282,9 +284,8 @@ def iter_redrives(
     rate = plain(rate)
     # With a rate, a batch is one second's worth of jobs.
     size = BATCH if rate is None else max(1, round(rate))
-    parts = (
-        redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
-    )
+    batches = find_batches(actor, RedriveFilter.like(wanted), size=size)
+    parts = (redrive(actor, part, reason=reason) for part in batches)
     return throttled(parts, rate, size=lambda part: len(part.redriven))
 
 

@@ -15,15 +15,14 @@ from ...exceptions import InvalidOption, OperationError
 from ...models import ActiveJob
 from ...models.steps import current_waits, is_waiting
 from ...producer.gates.after_commit import unblock_after_commit
-from ...producer.options import EnqueueOptions, to_aware_utc
+from ...producer.options import EnqueueOptions, to_stored_time
 from ...producer.waking import wake_queues
-from ...shards import on_shard_of
-from ...store.administer import RescheduledJob, reschedule_jobs
+from ...store.administer import AffectedJob, RescheduledJob, reschedule_jobs
 from ...store.execute import JobId
 from ...store.steps import resume_jobs
 from ...utils.parsing import Duration
 from ..access.actors import Actor, require
-from ..access.audit import record, record_jobs
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .results import Result
@@ -74,7 +73,7 @@ def reschedule(
     check_reason(reason)
     job_ids = validate_job_ids(ids)
     options = _options(at, delay)
-    instant = None if options.at is None else to_aware_utc(options.at)
+    instant = None if options.at is None else to_stored_time(options.at)
     results = retry_until_unlocked(
         ids_in_tenant_scope(actor, job_ids),
         lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
@@ -87,29 +86,40 @@ def reschedule(
     )
 
 
-def replay_workflow(actor: Actor, job_id: int, *, reason: str = "") -> bool:
-    """Run a suspended workflow's handler now. A wait that is still in its code keeps its deadline.
+@on_shards_of_jobs
+def replay_workflows(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Rescheduling:
+    """Run the handlers of suspended workflows now. A wait still in the code keeps its deadline.
 
-    Returns:
-        False if the job isn't suspended at a wait, doesn't exist, or is locked.
+    Jobs that aren't suspended at a wait are skipped.
 
     Raises:
         PermissionRequired: the actor may not reschedule jobs.
-        OperationError: the id or the reason is invalid.
+        OperationError: an id or the reason is invalid.
     """
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
-    (wanted,) = validate_job_ids([job_id])
-    with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
-        wait = current_waits(job_id__in=ids_in_tenant_scope(actor, [wanted])).first()
-        if wait is None:
-            return False
-        queues = resume_jobs(get_connection(), [(wanted, wait.name)])
-        if not queues:
-            return False
-        record(actor, "reschedule jobs", ids=[wanted], tenants=[wait.tenant_id], reason=reason)
+    job_ids = validate_job_ids(ids)
+    replayed = retry_until_unlocked(
+        ids_in_tenant_scope(actor, job_ids),
+        lambda missing: _replay(actor, missing, reason),
+        lambda missed: lock_timeouts(ActiveJob.objects.filter(is_waiting(), pk__in=missed)),
+    )
+    skipped = [job_id for job_id in job_ids if job_id not in replayed]
+    return Rescheduling(rescheduled=list(replayed), expiring=[], skipped=skipped)
+
+
+def _replay(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
+    """Make the suspended jobs that aren't locked pending, in one transaction."""
+    with transaction.atomic(using=get_connection().alias):
+        waiting = ActiveJob.objects.filter(is_waiting(), pk__in=ids)
+        locked = waiting.select_for_update(skip_locked=True, no_key=True)
+        tenants = dict(locked.values_list("pk", "tenant_id"))
+        waits = dict(current_waits(job_id__in=tenants).values_list("job_id", "name"))
+        queues = resume_jobs(get_connection(), list(waits.items()))
+        jobs = [AffectedJob(JobId(job_id), tenants[job_id]) for job_id in sorted(waits)]
+        record_jobs(actor, "replay jobs", jobs, reason)
         wake_queues(get_connection(), Counter(queues))
-    return True
+    return jobs
 
 
 def _reschedule(

@@ -69,6 +69,7 @@ from ..schedules.schedule_columns import (
     changed_columns,
     columns_to_update,
     encrypted_columns,
+    keep_key_order,
     refuse_second_schedule,
     route_schedule,
     shard_of_schedule,
@@ -278,6 +279,7 @@ def put_schedule(
         if not is_new and changed:
             CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(encrypted, changed))
             row.refresh_from_db(using=get_settings().database)
+        keep_key_order(row, encrypted["payload"])
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
     return row

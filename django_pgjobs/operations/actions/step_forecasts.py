@@ -26,7 +26,12 @@ REPEATS_CALL: Final = gettext_noop(
     "A step's call has succeeded, but its result couldn't be stored. A retry calls it again."
 )
 REPEATS_ONCE_ONLY: Final = gettext_noop(
-    "A step with max_attempts=1 was started, and its outcome is unknown. A retry calls it again."
+    "A step that must not run twice was started, and its outcome is unknown. A retry calls it "
+    "again."
+)
+STOPS_AT_CANCELLED: Final = gettext_noop(
+    "A step with max_attempts=1 saw the cancellation, so a plain retry would stop there. Open the "
+    "job in the admin, and retry from that step."
 )
 REPEATS_STOPPED: Final = gettext_noop(
     "A step has stopped early for a cancellation. A retry runs it again from its start."
@@ -43,6 +48,9 @@ HAS_NO_OUTCOME: Final = Q(started_generation__isnull=False, result=None, error=N
     is_unstorable=True
 )
 
+#: Its function saw a cancellation, so only a redrive from the step calls it again.
+SAW_CANCELLATION: Final = Q(saw_cancellation=True)
+
 
 def notes_on_steps(jobs: Sequence[BaseJob]) -> Iterator[tuple[JobId, str]]:
     """Yield what an operator should know before a plain redrive, with each job's id."""
@@ -58,7 +66,8 @@ def notes_on_steps(jobs: Sequence[BaseJob]) -> Iterator[tuple[JobId, str]]:
             yield JobId(pk), REPEATS_FAILURE
     for condition, note in (
         (IS_UNSTORABLE, REPEATS_CALL),
-        (HAS_NO_OUTCOME, REPEATS_ONCE_ONLY),
+        (HAS_NO_OUTCOME & ~SAW_CANCELLATION, REPEATS_ONCE_ONLY),
+        (HAS_NO_OUTCOME & SAW_CANCELLATION, STOPS_AT_CANCELLED),
         (Q(stopped_early=True), REPEATS_STOPPED),
     ):
         ids = steps.filter(condition).values_list("job_id", flat=True)

@@ -13,7 +13,8 @@ from ...producer.handles.messages import EncodedMessage, MessageKey, encode_mess
 from ...shards import ask_for, on_shard_of
 from ...store.administer import find_chosen_jobs
 from ...store.execute import JobId
-from ...store.steps import find_recipient, rewind_steps
+from ...store.messages import find_dead_recipient, find_recipient
+from ...store.steps import rewind_steps
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import may_access_tenant
@@ -36,8 +37,8 @@ def send_message(
     """Send a message to a job. The audit log gets its name, but not its value.
 
     Returns:
-        False if the job is finished or unknown, already has a message with this name and key, or
-        its wait for it has timed out.
+        False if the job is completed, cancelled or unknown, already has a message with this name
+        and key, or its wait for it has timed out. A dead job gets the message after a redrive.
 
     Raises:
         PermissionRequired: the actor may not send messages.
@@ -56,10 +57,11 @@ def send_message(
 
 def _send(actor: Actor, job_id: JobId, message: EncodedMessage, reason: str) -> bool | None:
     with transaction.atomic(using=get_connection().alias):
-        job = find_recipient(get_connection(), job_id)
+        connection = get_connection()
+        job = find_recipient(connection, job_id) or find_dead_recipient(connection, job_id)
         if job is None or not may_access_tenant(actor, job.tenant_id):
             return None
-        if is_accepted := write_message(job_id, message):
+        if is_accepted := write_message(job_id, message, even_if_dead=True):
             record(
                 actor,
                 "send message",

@@ -17,7 +17,7 @@ from django.db import transaction
 
 from ...conf import get_connection, get_settings, get_shards
 from ...exceptions import OperationError
-from ...models import ActiveJob, TenantConfig
+from ...models import ActiveJob, AuditEntry, TenantConfig
 from ...shards import ask_each, shard_of_tenant
 from ...store.shards.ids import list_held_tenants
 from ...utils.parsing import plain, short_repr
@@ -34,6 +34,9 @@ ADD_TENANT: Final = "django_pgjobs.add_tenantconfig"
 #: The largest cap and weight that the table accepts.
 LARGEST_CAP: Final = 2**31 - 1
 LARGEST_WEIGHT: Final = 1000
+
+#: The audit log's detail of an erasure's pause: the end of an operator's pause, or "" for none.
+EARLIER_END: Final = "before_erasure"
 
 
 def pause_tenant(
@@ -52,16 +55,31 @@ def pause_tenant(
 
     def pause() -> bool:
         with editing_settings(actor, tenant_id) as config:
-            if config.is_paused and not _ends_before(config.paused_until, until):
-                return False
-            config.max_concurrent_jobs = 0
-            config.paused_until = until
-            config.save(update_fields=["max_concurrent_jobs", "paused_until"])
             details = {} if until is None else {"until": until.isoformat()}
+            end = read_end_after_erasure(tenant_id) if config.is_paused else None
+            if end is not None:
+                # The erasure's pause has no end. Tell the erasure what to leave behind.
+                if end and not _ends_before(datetime.fromisoformat(end), until):
+                    return False
+                if until is not None:
+                    details[EARLIER_END] = until.isoformat()
+            elif config.is_paused and not _ends_before(config.paused_until, until):
+                return False
+            else:
+                config.max_concurrent_jobs = 0
+                config.paused_until = until
+                config.save(update_fields=["max_concurrent_jobs", "paused_until"])
             record_for_tenant(actor, "pause tenant", tenant_id, reason, details)
         return True
 
     return any(ask_each(lambda: is_on_shard(tenant_id) and pause()).values())
+
+
+def read_end_after_erasure(tenant_id: int) -> str | None:
+    """Return the ``EARLIER_END`` of a tenant's pause, or None unless an erasure is to lift it."""
+    entries = AuditEntry.objects.filter(subject=str(tenant_id), act__endswith=" tenant")
+    last = entries.order_by("pk").last()
+    return None if last is None else last.details.get(EARLIER_END)
 
 
 def _ends_before(end: datetime | None, other: datetime | None) -> bool:

@@ -17,7 +17,7 @@ from ...arguments.payloads import ERASED
 from ...conf import get_connection, get_shards
 from ...exceptions import OperationError, ShardUnavailable
 from ...handler.context import running_job
-from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
+from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import JobKey
 from ...schema.job_meta import KEPT_FILES
 from ...shards import ask_each
@@ -28,6 +28,7 @@ from ..access.audit import record
 from ..access.tenants import may_access_tenant
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from ..dependents import list_cancelled_with
 from ..privacy.erased_tasks import find_erasable_hooks
 from ..privacy.paging import page_keys
 from ..privacy.task_search import TaskSearch
@@ -35,16 +36,26 @@ from ..privacy.tenant_traces import erase_copies, erase_entries, erase_keys
 from ..privacy.texts import Texts
 from ..privacy.unreached import list_unsearched_places
 from .cancellations import CANCEL_JOB
-from .erasure import ERASE_JOB, Erasure, cancel_and_erase, delete_files_of, delete_schedules
+from .erasure import (
+    ERASE_JOB,
+    Erasure,
+    ErasurePreview,
+    cancel_and_erase,
+    delete_files_of,
+    delete_schedules,
+)
 from .reasons import check_reason
 from .selection import BATCH, batched
-from .tenant_caps import editing_settings, lock_settings, record_for_tenant
+from .tenant_caps import (
+    EARLIER_END,
+    editing_settings,
+    lock_settings,
+    read_end_after_erasure,
+    record_for_tenant,
+)
 
 #: A job that finishes during one pass may have enqueued others, which the next pass finds.
 _PASSES: Final = 3
-
-#: The detail of the pause's entry: the end of the pause that it replaced, or "" for none.
-_EARLIER_END: Final = "before_erasure"
 
 
 def erase_tenant(
@@ -65,7 +76,7 @@ def erase_tenant(
     return _erase(actor, int(tenant_id), reason=reason, all_files=all_files)
 
 
-def preview_tenant(actor: Actor, tenant_id: int) -> Erasure:
+def preview_tenant(actor: Actor, tenant_id: int) -> ErasurePreview:
     """Count the jobs and schedules that ``erase_tenant`` would erase, and change nothing."""
     _check_erasable(actor, tenant_id)
     return _count(int(tenant_id))
@@ -114,8 +125,9 @@ def has_data(tenant_id: int) -> bool:
 
 
 @on_all_shards
-def _count(tenant_id: int) -> Erasure:
-    return Erasure(
+def _count(tenant_id: int) -> ErasurePreview:
+    return ErasurePreview(
+        cancelled=list_cancelled_with(ActiveJob.objects.filter(tenant_id=tenant_id)),
         jobs=sum(jobs.count() for jobs in _select_unerased(tenant_id)),
         schedules=CronSchedule.objects.filter(tenant_id=tenant_id).count(),
     )
@@ -130,13 +142,11 @@ def _erase(actor: Actor, tenant_id: int, *, reason: str, all_files: bool) -> Era
     if unfinished.exists():
         pause_for_erasure(actor, tenant_id, reason)
     # The schedules go first, so that they enqueue nothing more.
-    schedules = CronSchedule.objects.filter(tenant_id=tenant_id)
-    with transaction.atomic(using=get_connection().alias):
-        delete_schedules(list(schedules.values_list("pk", flat=True)), erasure)
-        erasure.entries = erase_entries(tenant_id)
-        details = {"schedules": erasure.schedules, "entries": erasure.entries}
-        record(actor, "erase traces", tenants=[tenant_id], reason=reason, details=details)
+    _erase_traces(actor, tenant_id, reason, erasure, is_repeat=False)
     _erase_jobs(actor, tenant_id, reason, erasure)
+    # A job that was running may have saved a schedule, which may have fired since.
+    if _erase_traces(actor, tenant_id, reason, erasure, is_repeat=True):
+        _erase_jobs(actor, tenant_id, reason, erasure)
     history = CompletedJob.objects.filter(tenant_id=tenant_id)
     for ids in page_keys(history, BATCH):
         erase_copies(tenant_id, ids)
@@ -147,6 +157,23 @@ def _erase(actor: Actor, tenant_id: int, *, reason: str, all_files: bool) -> Era
     if not erasure.running:
         end_erasure_pause(actor, tenant_id, reason)
     return erasure
+
+
+def _erase_traces(
+    actor: Actor, tenant_id: int, reason: str, erasure: Erasure, *, is_repeat: bool
+) -> bool:
+    """Delete the schedules, and clear the audit log's entries. Return whether there were any."""
+    schedules = CronSchedule.objects.filter(tenant_id=tenant_id)
+    with transaction.atomic(using=get_connection().alias):
+        counts = {
+            "schedules": delete_schedules(list(schedules.values_list("pk", flat=True)), erasure),
+            "entries": erase_entries(tenant_id),
+        }
+        erasure.entries += counts["entries"]
+        has_found = any(counts.values())
+        if has_found or not is_repeat:
+            record(actor, "erase traces", tenants=[tenant_id], reason=reason, details=counts)
+    return has_found
 
 
 def _erase_jobs(actor: Actor, tenant_id: int, reason: str, erasure: Erasure) -> None:
@@ -187,7 +214,7 @@ def pause_for_erasure(actor: Actor, tenant_id: int, reason: str) -> None:
     with editing_settings(None, tenant_id) as config:
         if config.is_paused and config.paused_until is None:
             return
-        details = {_EARLIER_END: config.paused_until.isoformat() if config.paused_until else ""}
+        details = {EARLIER_END: config.paused_until.isoformat() if config.paused_until else ""}
         config.max_concurrent_jobs = 0
         config.paused_until = None
         config.save(update_fields=["max_concurrent_jobs", "paused_until"])
@@ -196,15 +223,15 @@ def pause_for_erasure(actor: Actor, tenant_id: int, reason: str) -> None:
 
 def end_erasure_pause(actor: Actor, tenant_id: int, reason: str) -> None:
     """Undo ``pause_for_erasure``, unless an operator has changed the tenant since."""
-    entries = AuditEntry.objects.filter(subject=str(tenant_id), act__endswith=" tenant")
-    last = entries.order_by("pk").last()
-    if last is None or _EARLIER_END not in last.details:
+    if read_end_after_erasure(tenant_id) is None:
         return
     with transaction.atomic(using=get_connection().alias):
         config = lock_settings(tenant_id)
-        if config is None or not config.is_paused:
+        # Read it again under the lock, which an operator's pause takes too.
+        end = read_end_after_erasure(tenant_id)
+        if end is None or config is None or not config.is_paused:
             return
-        if end := last.details[_EARLIER_END]:
+        if end:
             config.paused_until = datetime.fromisoformat(end)
             config.save(update_fields=["paused_until"])
             record_for_tenant(actor, "pause tenant", tenant_id, reason, {"until": end})

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from itertools import count
 from time import monotonic, sleep
 from typing import Final, NamedTuple
@@ -17,16 +18,18 @@ from django.db.models import Exists, OuterRef
 
 from ...conf import get_connection, get_shards
 from ...exceptions import OperationError
-from ...models import ActiveJob, AuditEntry, CronSchedule, Quota, TenantConfig
+from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, Quota, TenantConfig
 from ...models.internal import JobDependency
 from ...shards import ask_each, on_shard
 from ...states import SETTLE
 from ...store.execute import JobId
+from ...store.redrives import mark_offboarded
 from ...utils.parsing.tenants import Tenant
 from ...utils.terminal import note_progress
 from ..access.actors import Actor, require
 from ..access.visibility import require_all_rows
 from ..all_shards import read_all_shards
+from ..privacy.paging import page_keys
 from ..tenant_inputs import resolve_tenant
 from .cancellations import CANCEL_JOB, cancel
 from .limit_keys import overrides_of_tenant
@@ -104,6 +107,7 @@ def offboard_tenant(
         pause_tenant(actor, tenant_id, reason=reason)
         result = _empty(actor, tenant_id, timeout, run_hooks=run_hooks, reason=reason)
         if not result.remaining:
+            ask_each(lambda: _mark_history(tenant_id))
             ask_each(lambda: _delete_settings(actor, tenant_id, reason))
     return result
 
@@ -155,11 +159,12 @@ def _empty(
     reported: set[JobId] = set()
     jobs: dict[JobId, _Job] = {}
     for passes in count():
-        # A job that is still running may write a schedule, so each pass looks for them.
-        for name in _find_schedules(tenant_id):
-            if delete_schedule(actor, name, tenant=tenant_id, reason=reason):
-                schedules.append(name)
         jobs = _find_jobs(tenant_id, run_hooks=run_hooks)
+        # A job may save a schedule just before it ends, so look for those after the jobs.
+        if names := _find_schedules(tenant_id):
+            delete = partial(delete_schedule, actor, tenant=tenant_id, reason=reason)
+            schedules += [name for name in names if delete(name)]
+            jobs |= _find_jobs(tenant_id, run_hooks=run_hooks)
         # The second pass cancels the hooks of the first, so it runs even after the deadline.
         if not jobs or (passes >= 2 and monotonic() >= deadline):  # noqa: PLR2004
             break
@@ -203,6 +208,13 @@ def _find_jobs(tenant_id: int, *, run_hooks: bool) -> dict[JobId, _Job]:
 
     shards = read_all_shards(read).values()
     return {job_id: job for jobs in shards for job_id, job in jobs.items()}
+
+
+def _mark_history(tenant_id: int) -> None:
+    """Mark the jobs that a redrive could bring back. A tenant that returns gets unmarked ones."""
+    jobs = CompletedJob.objects.filter(tenant_id=tenant_id, status__in=["dead", "cancelled"])
+    for ids in page_keys(jobs, BATCH):
+        mark_offboarded(get_connection(), ids)
 
 
 def _delete_settings(actor: Actor, tenant_id: int, reason: str) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ...store.execute import JobId
 from ..actions import cancellations, forecasts, moves, purges, redrives, rescheduling
-from ..filters import UnfinishedFilter, UnsuccessfulFilter
+from ..filters import RedriveFilter, UnfinishedFilter, UnsuccessfulFilter
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,13 +40,14 @@ KINDS: Final[Mapping[str, Kind]] = {
         run=cancellations.cancel,
         changed=lambda result: result.cancelled + result.requested,
         forecast=forecasts.forecast_cancel,
+        options=("skip_hooks",),
     ),
     "redrive": Kind(
         permission=redrives.REDRIVE_JOB,
         run=redrives.redrive,
         changed=lambda result: result.redriven,
         forecast=forecasts.forecast_redrive,
-        filter=UnsuccessfulFilter,
+        filter=RedriveFilter,
         tracks_outcomes=True,
     ),
     "reschedule": Kind(
@@ -55,6 +56,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         changed=lambda result: result.rescheduled,
         forecast=forecasts.forecast_reschedule,
         options=("at",),
+    ),
+    "replay": Kind(
+        permission=rescheduling.RESCHEDULE_JOB,
+        run=rescheduling.replay_workflows,
+        changed=lambda result: result.rescheduled,
+        forecast=forecasts.forecast_replay,
     ),
     "move": Kind(
         permission=moves.MOVE_JOB,

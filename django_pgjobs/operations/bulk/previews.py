@@ -149,7 +149,7 @@ def _add_dry_run(
 
 def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
     """Count the matching jobs on the current shard, without checking which would be skipped."""
-    if not isinstance(wanted, UnfinishedFilter):
+    if not isinstance(wanted, UnfinishedFilter) or wanted.wait:
         return _count_in_batches(actor, wanted)
     values = filter_parameters(wanted, tenant_scope(actor))
     count_at_once = partial(

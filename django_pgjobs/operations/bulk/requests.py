@@ -31,6 +31,7 @@ from ..filters import (
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
+    for_action,
     list_former_names,
 )
 from .kinds import KINDS
@@ -63,9 +64,9 @@ def ask(
     Jobs that are enqueued or die after the request aren't affected.
 
     Args:
-        act: "cancel", "redrive", "reschedule", "move" or "purge".
+        act: "cancel", "redrive", "reschedule", "replay", "move" or "purge".
         options: for "reschedule", ``at``: the new time in ISO 8601 format. For "move", the
-            new ``queue`` and ``job``.
+            new ``queue`` and ``job``. For "cancel", ``skip_hooks``.
         total: the number of matching jobs, as counted by ``preview``.
         request_id: shared by the parts of one request, such as one per shard. They stop together.
 
@@ -86,6 +87,11 @@ def ask(
     # Stored, so that a deploy doesn't change which jobs the action selects.
     if former_names := list_former_names(wanted):
         options["former_names"] = former_names
+    stored_filter = to_json(wanted)
+    # The maintenance process of 0.15 ignores an unknown option, and would run the hooks. With an
+    # unknown key in the filter, it leaves the action to a newer process.
+    if options.get("skip_hooks"):
+        stored_filter["skip_hooks"] = True
     with transaction.atomic(using=get_connection().alias):
         entry = record(
             actor,
@@ -101,7 +107,7 @@ def ask(
             act=act,
             asked_by=actor_name(actor),
             reason=reason,
-            wanted=to_json(wanted),
+            wanted=stored_filter,
             options=options,
             tenants=None if tenants is None else sorted(tenants),
             total=total,
@@ -117,7 +123,7 @@ def requested_filter(action: BulkAct) -> JobFilter:
     A redrive that 0.14.4 or an earlier release has stored may have it in ``options``, and a list
     of its jobs in ``wanted``.
     """
-    return from_json(action.options.get("filter", action.wanted))
+    return for_action(action.act, from_json(action.options.get("filter", action.wanted)))
 
 
 def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
@@ -179,13 +185,15 @@ def describe(wanted: JobFilter) -> str:
 
 def to_json(wanted: JobFilter) -> dict[str, Any]:
     """Serialize a filter for storage."""
-    (name,) = (name for name, kind in _FILTERS.items() if type(wanted) is kind)
+    (name,) = (name for name, kind in _FILTERS.items() if isinstance(wanted, kind))
     return {"filter": name, **_filter_values(wanted)}
 
 
 def from_json(stored: Mapping[str, Any]) -> JobFilter:
     """Deserialize a stored filter."""
-    values = {name: value for name, value in stored.items() if name != "filter"}
+    values = {
+        name: value for name, value in stored.items() if name not in {"filter", "skip_hooks"}
+    }
     for name in _TIME_FIELDS:
         if name in values:
             values[name] = datetime.fromisoformat(values[name])

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from django.db.models import Exists, OuterRef, QuerySet
 
+from ...arguments.payloads import encode
 from ...conf import get_settings
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
@@ -26,6 +27,7 @@ from ...definitions.privacy.protection import (
     names_in_keys,
     names_to_encrypt,
 )
+from ...definitions.privacy.removal import REMOVED, find_secret_names, select_automatic_names
 from ...definitions.registry import registry
 from ...models import CompletedJob
 from ...models.internal import JobDependency
@@ -65,12 +67,21 @@ class EncryptionPolicy:
             name for job in jobs for name in names_to_encrypt(job, names, by_default=by_default)
         }
 
+    def select_automatic(self, payload: dict[str, Any]) -> set[str]:
+        """Return the readable arguments that an enqueue would encrypt without a declaration."""
+        if self._job is None:
+            return set()
+        secret_names = find_secret_names(encode(payload), self._job)
+        return set(select_automatic_names(secret_names, self._job))
+
     def explain(
-        self, row: Any, names: Collection[str], encrypted: Collection[str]
+        self, row: Any, payload: dict[str, Any], encrypted: Collection[str]
     ) -> Iterator[tuple[str, str]]:
         """Yield each argument that stays readable after ``encrypted`` are encrypted, and why."""
         in_keys = _names_in_stored_keys(row)
-        for name in names:
+        for name, value in payload.items():
+            if value == REMOVED:
+                continue
             if name not in encrypted:
                 yield name, self._explain_plain(name)
             elif name in in_keys:

@@ -47,6 +47,7 @@ from ...schema.job_meta import (
     DATA,
     KEPT_FILES,
     PARENT_TAGS,
+    RESULT_TOKEN,
     SOURCE_TAGS,
     TAGS,
     TASK_ID,
@@ -192,6 +193,11 @@ class Search:
         if self.arguments and self.tenants is None:
             self._search_results(BatchOutcome.objects.all(), "batch")
         return self._matched_ids("job"), self._matched_ids("schedule")
+
+    def find_schedules(self) -> list[Any]:
+        """Return the ids of the person's schedules, with those saved since the last search."""
+        self._scan(CronSchedule)
+        return self._matched_ids("schedule")
 
     def find_text(self, text: str | None) -> set[Subject]:
         """Return the subjects that contain this text. Call ``find_all`` first."""
@@ -391,6 +397,8 @@ class Search:
         # The payload has to be decoded, so it is searched last and only if needed.
         del values["payload"]
         meta = values.get("meta") or {}
+        # Its random letters may contain a short name.
+        meta.pop(RESULT_TOKEN, None)
         if TENANT_KEY in meta:
             # Remove the string that the tenant id stands for from meta. It may be one of the
             # texts, but that doesn't make the job the person's.

@@ -24,24 +24,25 @@ from ...arguments.dict_order import describe_key_order, meta_with_key_order, rea
 from ...arguments.guards import unguard_payload, unguard_value
 from ...arguments.payloads import encode, is_erased, not_stored_reason
 from ...arguments.safe_text import meta_for_new_form
-from ...conf import get_connection
+from ...conf import get_connection, get_settings
 from ...definitions.files import read_remaining_files, referenced_files, write_files
 from ...definitions.privacy.encryption import (
+    declared_names,
     decrypt_for_search,
+    encrypt_arguments,
     encrypted_names,
     key_ids_in,
-    list_key_ids,
     needs_new_key,
     ordered_payload,
     reencrypt_arguments,
 )
+from ...definitions.privacy.keys import list_key_ids
 from ...exceptions import OperationError, StorageUnavailable
 from ...handler.encryption import (
     DECRYPTION_ERRORS,
     RESULT,
     dump_bytes,
     encrypt_bytes,
-    encrypts_results,
     is_ciphertext,
     is_encrypted_with_current_key,
     parse_bytes,
@@ -150,11 +151,14 @@ def survey_encryption() -> EncryptionSurvey:
     require_all_rows()
     current_pass = _Pass(is_dry_run=True)
     _visit_tables(current_pass)
+    # Beside the site's own keys, a derived one matters only while it is in use.
+    key_ids = list_key_ids()
+    own = key_ids[: len(get_settings().encryption_keys) or None]
     return EncryptionSurvey(
         outdated=current_pass.outdated,
         plain=dict(sorted(current_pass.newly_encrypted.items())),
         readable=current_pass.list_readable(),
-        keys=list_key_ids(),
+        keys=[key_id for key_id in key_ids if key_id in own or key_id in current_pass.key_ids],
         keys_in_use=sorted(current_pass.key_ids),
         missing_keys=current_pass.list_missing_keys(),
         unreadable=len(current_pass.unreadable),
@@ -276,7 +280,7 @@ def _payload_changes(model: type[Any], ids: list[int], current_pass: _Pass) -> I
             current_pass.unreadable.add(_RowId(row.pk, is_schedule=is_schedule))
             continue
         if payload is not None:
-            yield Change(row, _columns_for_payload(row, payload))
+            yield Change(row, columns_for_payload(row, payload))
 
 
 def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
@@ -347,7 +351,7 @@ def _reencrypted_result_or_log(current_pass: _Pass, value: StoredValue) -> Any:
     encrypts_arguments = job_id in current_pass.jobs_to_encrypt
     if job_name and not encrypts_arguments:
         encrypts_arguments = job_may_have_secrets(job_name)
-    if is_ciphertext(stored) or (encrypts_arguments and encrypts_results()):
+    if is_ciphertext(stored) or encrypts_arguments:
         return cipher.encrypt(job_id, cipher.decrypt(job_id, stored))
     return stored
 
@@ -357,7 +361,7 @@ def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     stored = bytes(row.result)
     ciphertext = parse_bytes(stored)
     if ciphertext is None:
-        return {"result": encrypt_bytes(stored)} if encrypts_results() else {}
+        return {"result": encrypt_bytes(stored)} if get_settings().uses_encryption else {}
     reencrypted = visit(StoredValue(RESULT, None, ciphertext))
     return {} if reencrypted == ciphertext else {"result": dump_bytes(reencrypted)}
 
@@ -372,7 +376,7 @@ _TABLES_BY_MODEL: Final = {table.model: table for table in (*VALUE_TABLES, *_CEL
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
 
 
-def _columns_for_payload(
+def columns_for_payload(
     row: ActiveJob | CompletedJob | CronSchedule, payload: Any
 ) -> dict[str, Any]:
     """Return the columns to update for a new payload.
@@ -400,11 +404,13 @@ def _encrypted_payload(
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
     policy = current_pass.get_policy(row.job_name)
     # An argument that is already encrypted stays so, even if the job no longer declares that.
-    names_to_encrypt = encrypted_names(payload) | policy.select(row, payload)
+    declared = declared_names(payload) | policy.select(row, payload)
+    automatic = policy.select_automatic(payload) - declared
+    names_to_encrypt = encrypted_names(payload) | declared | automatic
     for argument, reason in policy.explain(row, payload, names_to_encrypt):
         current_pass.left_unencrypted[row.job_name, argument, reason] += 1
     current_pass.key_ids |= key_ids_in(payload)
-    if names_to_encrypt and list_key_ids() and not isinstance(row, CronSchedule):
+    if declared and not isinstance(row, CronSchedule):
         current_pass.jobs_to_encrypt.add(row.pk)
     if names_to_encrypt != encrypted_names(payload):
         current_pass.newly_encrypted[row.job_name] += 1
@@ -414,9 +420,9 @@ def _encrypted_payload(
         # Check that it can be read, but write no files.
         decrypt_for_search(payload, job_name=row.job_name, tenant_id=row.tenant_id)
         return dict(stored)
-    encrypted = reencrypt_arguments(
-        payload, names_to_encrypt, job_name=row.job_name, tenant_id=row.tenant_id
-    )
+    owner: dict[str, Any] = {"job_name": row.job_name, "tenant_id": row.tenant_id}
+    encrypted = reencrypt_arguments(payload, names_to_encrypt - automatic, **owner)
+    encrypted = encrypt_arguments(encrypted, automatic, **owner, is_automatic=True)
     # Write the arguments that came from files to files again.
     # The reference to a lost file stays, so that the file can be restored.
     names_from_files = referenced_files(stored).keys() & payload.keys()

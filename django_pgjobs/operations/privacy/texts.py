@@ -314,7 +314,8 @@ def _parse_if_json(text: str) -> Any:
 
 def _spell(text: str) -> set[str]:
     """Return a text as it appears in a text column, in JSON and in a URL."""
-    spellings = spell_uuids(text)
+    # A browser sends the line breaks of a form with a carriage return.
+    spellings = spell_uuids(text) | {text.replace("\n", "\r\n")}
     if EMAIL_ADDRESS.fullmatch(text):
         spellings.add(quote(text))
     elif not text.isascii():

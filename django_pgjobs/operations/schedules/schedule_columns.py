@@ -14,6 +14,7 @@ from typing import Any
 from django.db import connections
 from django.db.models import QuerySet
 
+from ...arguments.dict_order import describe_key_order, has_several_keys
 from ...arguments.payloads import encode
 from ...conf import get_settings
 from ...cron.dates import in_utc
@@ -30,7 +31,7 @@ from ...exceptions import (
 from ...models import CronSchedule
 from ...producer.guards.secrets import protect_arguments, warn_if_arguments_look_secret
 from ...shards import shard_for
-from ...store.schedules import has_one_at_a_time
+from ...store.schedules import has_one_at_a_time, may_set_column, set_key_order
 from ..all_shards import read_all_shards
 
 
@@ -59,6 +60,16 @@ def without_unmigrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
     if columns["one_at_a_time"] and not has_one_at_a_time(connections[get_settings().database]):
         return {**columns, "one_at_a_time": None}
     return dict(columns)
+
+
+def keep_key_order(row: CronSchedule, payload: dict[str, Any]) -> None:
+    """Store the order of the dict keys in ``payload``, which was just written to the row."""
+    definition = registry.find(row.job_name)
+    has_kwargs = definition is None or definition.parameters is None
+    connection = connections[row._state.db or get_settings().database]
+    if has_several_keys(payload) and may_set_column(connection, "key_order"):
+        order = describe_key_order(encode(payload), has_kwargs=has_kwargs)
+        set_key_order(connection, row.pk, order)
 
 
 def decrypted_payload(row: CronSchedule) -> Any:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from functools import cache
 from typing import Any, Final
 
@@ -12,25 +13,36 @@ from ...arguments.secret_values import find_secret, find_suspect, has_secret_lin
 from ...arguments.task_arguments import name_arguments
 from ...conf import get_settings
 from ...definitions.definition import JobDefinition
-from ...definitions.django_tasks import DjangoTaskDefinition, positional_values
+from ...definitions.django_tasks import positional_values
 from ...definitions.privacy.encryption import encrypt_arguments
 from ...definitions.privacy.protection import names_to_encrypt
-from ...definitions.privacy.removal import REMOVED, has_placeholder
+from ...definitions.privacy.removal import (
+    REMOVED,
+    find_secret_names,
+    has_placeholder,
+    select_automatic_names,
+)
 from ...definitions.registry import registry
 from ...exceptions import InvalidPayload
 from ...schema.job_meta import DATA, read_meta_entry
 
 logger = logging.getLogger("django_pgjobs")
 
+#: In JSON, the end of a string that is no key.
+_STRING_VALUE: Final = re.compile(r'"[,\]}]')
+
 _ADVICE: Final = (
     "looks like a password or a key, which would be readable in the database, its replicas and "
     "its backups. Pass a reference to it and look it up when the job runs"
 )
 _ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
+_ENCRYPT_TASK: Final = "give the task 'encrypt': True in OPTIONS['tasks'] of its backend in TASKS"
 
 
-def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
-    """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
+def protect_arguments(
+    payload: str, definition: JobDefinition, *, tenant_id: int, has_own_key: bool = False
+) -> str:
+    """Encrypt the declared arguments of a JSON payload and its secrets, and check the others.
 
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
@@ -51,17 +63,27 @@ def protect_arguments(payload: str, definition: JobDefinition, *, tenant_id: int
                 arguments, names, job_name=definition.name, tenant_id=tenant_id
             )
             payload = encode(encrypted)
-    if conf.secrets != "allow" and (name := find_secret(payload)) is not None:
-        _report_secret(
-            f"The argument {name!r} of {definition.name} {_ADVICE}, or {_ENCRYPT}.", name
-        )
-    # Weaker signs only ever get a warning. Look for them in a Django task, and in a job that has
-    # a link with a secret in it, but not in another framework's task (is_foreign).
-    elif not definition.is_foreign and (
-        isinstance(definition, DjangoTaskDefinition) or has_secret_link(payload)
-    ):
-        warn_if_arguments_look_secret(definition.name, json.loads(payload))
+    # Only strings can be secrets, and most jobs take only ids.
+    if _STRING_VALUE.search(payload) is None:
+        return payload
+    if not (secret_names := find_secret_names(payload, definition)):
+        return payload
+    is_refused = conf.secrets == "refuse" and find_secret(payload) is not None
+    names = select_automatic_names(secret_names, definition, has_own_key=has_own_key)
+    if names and not is_refused:
+        owner: dict[str, Any] = {"job_name": definition.name, "tenant_id": tenant_id}
+        payload = encode(encrypt_arguments(json.loads(payload), names, **owner, is_automatic=True))
+    _check_readable_arguments(payload, definition)
     return payload
+
+
+def _check_readable_arguments(payload: str, definition: JobDefinition) -> None:
+    if get_settings().secrets != "allow" and (name := find_secret(payload)) is not None:
+        remedy = _ENCRYPT_TASK if definition.is_django_task else _ENCRYPT
+        _report_secret(f"The argument {name!r} of {definition.name} {_ADVICE}, or {remedy}.", name)
+    elif not definition.is_foreign:
+        # Links and a task's positional arguments are never refused.
+        warn_if_arguments_look_secret(definition.name, json.loads(payload))
 
 
 def check_meta_for_secrets(meta: str, job_name: str) -> None:
@@ -72,7 +94,7 @@ def check_meta_for_secrets(meta: str, job_name: str) -> None:
     """
     if REMOVED in meta:
         _refuse_removed_secret(read_meta_entry(meta, DATA, {}), "meta", job_name)
-    if get_settings().secrets == "allow":
+    if get_settings().secrets == "allow" or f'"{DATA}"' not in meta:
         return
     if find_secret(meta) is None and not has_secret_link(meta):
         return

@@ -14,7 +14,7 @@ from ...utils.parsing.suggestions import suggest
 _ATTEMPTS: Final = "Use max_attempts=…, which also counts the first attempt, so add one."
 _BACKOFF: Final = "Use @job(backoff=Backoff(base=…, cap=…)), with timedeltas."
 _CONTEXT: Final = "Take a JobContext as first parameter."
-_KEY: Final = "Enqueue with using(idempotency_key=…)."
+_KEY: Final = "Enqueue with using(unique_key=…)."
 _RETENTION: Final = "Finished jobs and their results are kept for PGJOBS['HISTORY_RETENTION']."
 _TIMEOUT: Final = "Use @job(timeout=…), with seconds or a timedelta."
 

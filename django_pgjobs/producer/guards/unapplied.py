@@ -31,7 +31,7 @@ _CHECKED: Final = (
     "max_attempts",
     "tags",
     "meta",
-    "idempotency_key",
+    "unique_key",
 )
 _URGENCY_OPTIONS: Final = frozenset({"at", "delay", "queue", "priority"})
 
@@ -103,7 +103,7 @@ def warn_if_duplicate_ignored_options(
 
 
 def _has_options_besides_key(job: NewJob) -> bool:
-    return any(name != "idempotency_key" for name in job.given or ())
+    return any(name != "unique_key" for name in job.given or ())
 
 
 def _ignored_by_duplicate(job: NewJob, row: StoredOptions) -> Sequence[str]:

@@ -279,7 +279,14 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob, Generic[T_co]):
         return bool(_operations().redrive(self.id, reason=reason, user=user).redriven)
 
     @sync_only("asend")
-    def send(self, name: str, value: Any = None, *, key: str | int | UUID | None = None) -> bool:
+    def send(
+        self,
+        name: str,
+        value: Any = None,
+        *,
+        key: str | int | UUID | None = None,
+        even_if_dead: bool = False,
+    ) -> bool:
         """Send a message for the handler's ``context.receive(name)``, now or later.
 
         It commits with the current transaction on the job's database.
@@ -287,10 +294,12 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob, Generic[T_co]):
         Args:
             value: any value that is valid as a job argument.
             key: tells apart messages with one name, such as the id of a webhook's event.
+            even_if_dead: also leave it for a dead job, which gets it after a redrive. The health
+                check reports such a job.
 
         Returns:
             False if the job is finished, already has a message with this name and key, or its
-            wait for it has timed out. Otherwise the handler gets the value from ``receive``.
+            wait for it has timed out. Otherwise the message is stored for ``receive``.
 
         Raises:
             InvalidPayload: the name or the key is invalid, or the value can't be stored.
@@ -298,13 +307,18 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob, Generic[T_co]):
                 many unread messages.
         """
         self._invalidate()
-        return send_message(self.id, name, value, key)
+        return send_message(self.id, name, value, key, even_if_dead=even_if_dead)
 
     async def asend(
-        self, name: str, value: Any = None, *, key: str | int | UUID | None = None
+        self,
+        name: str,
+        value: Any = None,
+        *,
+        key: str | int | UUID | None = None,
+        even_if_dead: bool = False,
     ) -> bool:
         """Call ``send`` from async code."""
-        return await sync_to_async(self.send)(name, value, key=key)
+        return await sync_to_async(self.send)(name, value, key=key, even_if_dead=even_if_dead)
 
     async def acancel(
         self, *, reason: str = "", user: Actor = None, children: bool = False

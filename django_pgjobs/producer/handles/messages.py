@@ -9,7 +9,7 @@ from uuid import UUID
 
 from django.db import connections, transaction
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import InvalidPayload
 from ...handler.steps.values import (
     StepCipher,
@@ -18,7 +18,8 @@ from ...handler.steps.values import (
     name_problem,
 )
 from ...shards import ask_for, on_shard
-from ...store.steps import find_recipient, insert_message, resume_jobs
+from ...store.messages import Recipient, find_dead_recipient, find_recipient, insert_message
+from ...store.steps import resume_jobs
 from ...utils.parsing import from_numpy, short_repr
 from ..transactions import check_transactions
 from ..waking import wake_queues
@@ -34,7 +35,9 @@ class EncodedMessage(NamedTuple):
     key: str | None
 
 
-def send_message(job_id: int, name: str, value: Any, key: MessageKey = None) -> bool:
+def send_message(
+    job_id: int, name: str, value: Any, key: MessageKey = None, *, even_if_dead: bool = False
+) -> bool:
     """Send a message, and return whether it was accepted.
 
     Raises:
@@ -44,7 +47,7 @@ def send_message(job_id: int, name: str, value: Any, key: MessageKey = None) -> 
     """
     message = encode_message(name, value, key)
     # ask_for() calls this on each shard, until one has the job.
-    return bool(ask_for(job_id, lambda: write_message(job_id, message)))
+    return bool(ask_for(job_id, lambda: write_message(job_id, message, even_if_dead=even_if_dead)))
 
 
 def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
@@ -61,13 +64,19 @@ def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
     return EncodedMessage(name, encode_within_size_limit(value, "message"), digest)
 
 
-def write_message(job_id: int, message: EncodedMessage) -> bool | None:
-    """Send an encoded message. Return None if the current shard has no such unfinished job."""
+def write_message(job_id: int, message: EncodedMessage, *, even_if_dead: bool) -> bool | None:
+    """Send an encoded message. Return None if the current shard has no such job that takes it."""
+    # The job may die or be redriven between two looks, so the last is for an unfinished one again.
+    for is_dead in (False, True, False) if even_if_dead else (False,):
+        job = (find_dead_recipient if is_dead else find_recipient)(get_connection(), job_id)
+        if job and (is_accepted := _write(job_id, job, message, is_dead=is_dead)) is not None:
+            return is_accepted
+    return None
+
+
+def _write(job_id: int, job: Recipient, message: EncodedMessage, *, is_dead: bool) -> bool | None:
     name, text, key = message
     alias = get_settings().database
-    job = find_recipient(connections[alias], job_id)
-    if job is None:
-        return None
     if get_settings().shards:
         check_transactions([alias], "message")
     # The ciphertext of a message is bound to its job and tenant.
@@ -77,7 +86,10 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
     def insert(stored_name: str) -> bool | None:
         """Return whether the message was accepted, or None if the job has finished meanwhile."""
         payload = owner.encrypt(stored_name, text, encrypts=is_secret)
-        return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
+        dead_job = job if is_dead else None
+        return insert_message(
+            connections[alias], job_id, stored_name, payload, key, topic=name, dead_job=dead_job
+        )
 
     # The first message is stored under the plain name. When receive() times out, it stores a row
     # under that name too, so either the message or the timeout wins. Later messages that have a

@@ -24,7 +24,8 @@ class StepState:
 
     Attributes:
         name: its name in the handler.
-        kind: ``step``, ``sleep``, ``receive``, ``job`` or ``batch``.
+        kind: ``step``, ``sleep``, ``receive``, ``job``, ``batch``, or ``patch`` for the answer of
+            ``patched()``.
         status: ``finished``, ``failed``, ``timed_out``, ``waiting`` (the job is suspended here),
             or ``unfinished`` (any other open wait, or a step that is known to have been called but
             has no outcome).
@@ -33,7 +34,8 @@ class StepState:
         deadline: the end of a sleep, the timeout of a wait, or the next try of a failed step.
         awaited_id: the job or batch that it waits for.
         result: what a step has returned, or the value of a message. Otherwise None.
-        stopped_early: the step saw a cancellation, so a redrive runs it again.
+        stopped_early: the step is stored as having seen a cancellation, so a redrive runs it
+            again. A step that sees one now stores no result.
     """
 
     name: str
@@ -53,8 +55,8 @@ def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
     from ...models.steps import steps_with_status  # noqa: PLC0415
 
     with on_shard_of(job_id), noting_failure(get_connection()):
-        # Leave out a step that is only known to have been postponed. It is stored so that replays
-        # can be checked, and may never have begun.
+        # Leave out a step that is only known to have been reached. It is stored so that replays
+        # can be checked, and may have been postponed.
         steps = steps_with_status(job_id).exclude(
             kind="step", finished_at=None, started_generation=None, is_unstorable=None
         )

@@ -42,6 +42,7 @@ from ...schema.job_meta import PREVIOUS_RUN, RERUNS, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import SelfEnqueuingJob, find_duplicates, match_keys, read_own_jobs
+from ...utils.clock_lead import clock_lead
 from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_got_own_job
 from ..options import EnqueueOptions
@@ -85,7 +86,8 @@ def _is_later_or_different(
 ) -> bool:
     """Return whether a new job is due later, or has other arguments than the running one."""
     # Test the delay that the caller passed, because every debounced job has a job.delay.
-    if options.delay or (job.scheduled_at and job.scheduled_at > datetime.now(UTC)):
+    at = clock_lead.to_python_time(job.scheduled_at)
+    if options.delay or (at and at > datetime.now(UTC)):
         return True
     return has_other_arguments(job, jobs_in_handler_call(running), definition)
 
@@ -206,7 +208,8 @@ def _next_streak(
 ) -> Streak | None:
     """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
     streak = read_streak(running._meta)
-    requested_time = job.scheduled_at.timestamp() if job.scheduled_at else None
+    at = clock_lead.to_python_time(job.scheduled_at)
+    requested_time = at.timestamp() if at else None
     # A rerun for a new time counts as other work. So extend_streak() compares the requested time
     # with streak.at, which is the time that the previous rerun asked for.
     #

@@ -46,16 +46,16 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     Raises:
         InvalidOption: the job cannot replace another one, or cannot have a key.
     """
-    job.idempotency_key = options.idempotency_key or definition.derive_unique_key(job.payload)
+    job.idempotency_key = options.key or definition.derive_unique_key(job.payload)
     job.key_policy = definition.key_policy
     if options.dependencies:
-        # An explicit idempotency_key is kept as it is, whatever the job waits for.
-        if not options.idempotency_key:
+        # An explicit key is kept as it is, whatever the job waits for.
+        if not options.key:
             _add_parents_to_key(job, job.dependencies)
         elif job.is_debounced:
             raise InvalidOption(
                 f"{definition.name} has debounce, which doesn't apply to a job that waits for "
-                "others. Pass either idempotency_key or after, not both."
+                "others. Pass either unique_key or after, not both."
             )
         return
     if options.delay is None and options.at is None:
@@ -70,7 +70,7 @@ def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOpti
     if job.idempotency_key is None:
         raise InvalidOption(
             f"replace needs a key to find the job by: declare {definition.name} with unique_by, "
-            "or also pass idempotency_key."
+            "or also pass unique_key."
         )
     if policy and policy.period:
         raise InvalidOption(
@@ -109,8 +109,8 @@ def as_batch_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int])
     if job.key_policy and job.key_policy.replaces and not job.key_policy.postpones:
         warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
     passed_options = job.given or ()
-    if job.is_debounced and "idempotency_key" in passed_options:
-        warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
+    if job.is_debounced and "unique_key" in passed_options:
+        warn_unapplied(job.job_name, "unique_key", "A debounced callback is always written.")
     callback = replace(job, dependencies=(*job.dependencies, batch))
     callback.may_be_next_run = False
     callback.may_repeat_caller = False
@@ -139,7 +139,7 @@ def _add_parents_to_key(job: NewJob, parents: Sequence[Dependency]) -> None:
     if is_fallback_with_unique_for:
         logger.warning(
             "unique_for is not applied to %s as a fallback, because one that is never needed "
-            "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
+            "would suppress the others. To apply it, pass after_failed with a unique_key.",
             job.job_name,
         )
     job.shared_key = job.shared_key or job.idempotency_key

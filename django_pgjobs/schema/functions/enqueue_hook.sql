@@ -57,6 +57,23 @@ BEGIN
     IF older_job IS NOT NULL THEN
         inherited := coalesce(inherited, '{}') || jsonb_build_object('older_job', older_job);
     END IF;
+    -- The order of dict keys describes all arguments, so add which the hook has, and how many dicts each has.
+    IF ended_meta ? 'key_order' THEN
+        inherited := coalesce(inherited, '{}') || jsonb_build_object('source_order', jsonb_build_array(
+            ended_meta -> 'key_order',
+            (
+                SELECT jsonb_agg(jsonb_build_array(
+                    hook.arguments IS NULL OR older_job IS NOT NULL OR given.key = ANY (hook.arguments),
+                    (
+                        SELECT count(*)
+                        FROM jsonb_path_query(given.value, 'strict $.** ? (@.type() == "object")') AS dict
+                        WHERE (SELECT count(*) FROM jsonb_object_keys(dict)) > 1
+                    )
+                ) ORDER BY given.position)
+                FROM jsonb_each(ended_arguments) WITH ORDINALITY AS given (key, value, position)
+            )
+        ));
+    END IF;
     IF inherited IS NOT NULL THEN
         UPDATE jobs_active AS job SET meta = inherited WHERE job.id = hook_id;
     END IF;

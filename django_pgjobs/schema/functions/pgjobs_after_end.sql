@@ -5,8 +5,28 @@
 CREATE FUNCTION pgjobs_after_end(job jobs_completed) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     hook_id bigint;
+    skips_hook boolean := false;
 BEGIN
-    IF job.status <> 'completed' THEN
+    IF job.status = 'cancelled' THEN
+        -- Few cancellations skip hooks. This check spares the others the planning of a lookup in the history.
+        IF EXISTS (
+            SELECT FROM job_keys AS mark
+            WHERE mark.tenant_id = 0
+                AND mark.job_name IN (@skip_mark_name(job.id), @skip_mark_name(job.cause_id), @request_name(job.cause_id))
+        ) THEN
+            skips_hook := @has_skip_mark(job.id);
+            IF NOT skips_hook AND (
+                CASE WHEN job.end_reason = @WORKFLOW_CANCELLED_END THEN @has_skipping_request(job) ELSE @has_skip_mark(job.cause_id) END
+            ) THEN
+                skips_hook := true;
+                -- Pass the mark on. Within one statement, a job ends before the dependents that it cancels.
+                INSERT INTO job_keys (@key_columns())
+                @skip_marks(job, job.completed_at);
+            END IF;
+        END IF;
+    END IF;
+    -- The hook of a Celery task only keeps the books. Without it, a chord would wait forever.
+    IF job.status <> 'completed' AND (NOT skips_hook OR @is_celery_task(job)) THEN
         hook_id := enqueue_hook(
             job.id, job.status, job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta
         );

@@ -11,8 +11,9 @@
 -- | Also: such a request that other shards still need | `pgjobs: forward` | `WORKFLOW TOKEN` | The workflow's successor |
 -- | Also: a child to spare, because another enqueue resolved to it | `pgjobs: needed CHILD/WORKFLOW` | That enqueue's workflows as JSON, `#`, and a UUID | The child |
 -- | Also: a reminder to look for late children at `taken_at` | `pgjobs: sweep` | A UUID | A job whose attempt must end first, or 0 |
+-- | Also: a mark that a cancellation skips hooks | `pgjobs: no hook JOB` or `pgjobs: no hook BATCH` | The job's generation, and a UUID | The job |
 --
--- Requests and reminders have the `tenant_id` 0.
+-- Requests, reminders and these marks have the `tenant_id` 0.
 CREATE TABLE job_keys (
     tenant_id        bigint      NOT NULL,
     job_name         text        NOT NULL,

@@ -122,6 +122,8 @@ CREATE TABLE pgjobs_origin (
     database_name  text     NOT NULL,
     -- The OIDs of the database and this table, and the transaction that wrote the row. A dump keeps none of them.
     storage_id     text     NOT NULL,
+    -- The `addresses` of the processes that use it, digests of their secret `keys`, and the `storage_id` at that write.
+    clients        jsonb,
 
     CONSTRAINT pgjobs_origin_pkey PRIMARY KEY (id),
     CONSTRAINT pgjobs_origin_id CHECK (id = 1)

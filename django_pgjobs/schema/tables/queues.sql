@@ -42,6 +42,8 @@ CREATE TABLE pgjobs_job_pauses (
     pause_reason  text        NOT NULL DEFAULT '',
     -- When the maintenance process resumes it; null for never.
     paused_until  timestamptz,
+    -- Whether an operator has chosen only a former name. Otherwise the pause gets the job's new names too.
+    is_of_former_name boolean,
 
     CONSTRAINT pgjobs_job_pauses_pkey PRIMARY KEY (job_name)
 );

@@ -55,6 +55,8 @@ CREATE TABLE cron_schedules (
     -- With catch_up = 'collapse', the missed times that have not been passed to a job yet. The model
     -- has no field for it.
     missed_slots     jsonb,
+    -- The order of the dict keys in payload, for the meta of its jobs. The model has no field for it.
+    key_order        text,
 
     CONSTRAINT cron_schedules_pkey PRIMARY KEY (id),
     CONSTRAINT cron_schedules_name UNIQUE (name, tenant_id),

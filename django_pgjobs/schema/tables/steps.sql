@@ -14,6 +14,8 @@ CREATE TABLE job_cursors (
     -- The position of the job's last step when the checkpoint was first saved.
     after_step   integer,
     saved_at     timestamptz,
+    -- The order of the cursor's dict keys, as in a job's meta.
+    key_order    text,
 
     CONSTRAINT job_cursors_pkey PRIMARY KEY (job_id)
 ) WITH (fillfactor = 50);
@@ -26,7 +28,7 @@ CREATE TABLE pgjobs_steps (
     job_id       bigint      NOT NULL,
     tenant_id    bigint      NOT NULL,
     started_at   timestamptz NOT NULL,
-    -- Null while the job waits, and for a step without an outcome: one that was postponed or interrupted.
+    -- Null while the job waits, and for a step without an outcome: one that is running, or was postponed or interrupted.
     finished_at  timestamptz,
     -- The end of a sleep, or the timeout of another wait.
     deadline     timestamptz,
@@ -54,17 +56,25 @@ CREATE TABLE pgjobs_steps (
     message      text,
     -- When the handler returned without reaching this unfinished step.
     unreached_at timestamptz,
-    -- The job's generation when it started a step that runs at most once. Only a redrive starts it again.
+    -- The job's generation when it started a step that must not run twice. Only a redrive starts it again.
     started_generation integer,
     -- The claim number of the latest attempt that ended by raising this step's recorded failure, or an error
     -- that the failure caused.
     fatal_claim  integer,
     -- The function saw a cancellation and returned, so the next attempt calls it again despite its result.
+    -- Workers only read and clear this: they store no result for such a function.
     stopped_early boolean,
     -- The function has returned a value that could not be stored. Its effects have happened.
     is_unstorable boolean,
     -- The base class that the latest replay raised, because the class of `error` was missing.
     replayed_as  text,
+    -- Another task or thread than the handler's own has called it, as in asyncio.gather(). Null if that is unknown.
+    is_parallel  boolean,
+    -- The function of a step that runs at most once saw a cancellation. Only a redrive from the step starts it again.
+    saw_cancellation boolean,
+    -- For a wait that has returned the outcomes of jobs, the status of each dead or cancelled one, by id. Unlike `result`,
+    -- it outlasts an erasure. If it is null, the wait has given the handler None as the result of such a job.
+    unsuccessful jsonb,
 
     CONSTRAINT pgjobs_steps_pkey PRIMARY KEY (job_id, name)
 );
@@ -93,11 +103,15 @@ CREATE TABLE pgjobs_messages (
     topic      text,
     key        text,
     position   integer,
+    -- The job was dead when the message was sent.
+    is_sent_to_dead boolean,
 
     CONSTRAINT pgjobs_messages_pkey PRIMARY KEY (job_id, name)
 );
 
 CREATE INDEX pgjobs_messages_new ON pgjobs_messages (job_id) WHERE is_new;
+
+CREATE INDEX pgjobs_messages_sent_to_dead ON pgjobs_messages (sent_at) WHERE is_sent_to_dead;
 
 -- The text that handlers write with `context.write()`.
 --

@@ -7,12 +7,11 @@ See https://www.pgpool.net/docs/latest/en/html/restrictions.html
 from __future__ import annotations
 
 import socket
-from contextlib import nullcontext
 from typing import Any, Final
 
 import psycopg
-from psycopg.pq import TransactionStatus
 
+from ..execute import protect_transaction
 from ..outages import outages_as_operational
 
 #: Follows the job's comment in the queries of a handler behind Pgpool-II. It tells a force stop,
@@ -44,11 +43,6 @@ def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
 
 
 def _fetch_first_row(connection: psycopg.Connection[Any], query: str) -> object:
-    # A pooler in statement mode refuses transactions, so open one only to protect the caller's.
-    is_outside_transaction = (
-        connection.autocommit and connection.info.transaction_status == TransactionStatus.IDLE
-    )
-    block = nullcontext() if is_outside_transaction else connection.transaction()
     # Pgpool-II answers its own commands only in the simple protocol, which this cursor uses.
-    with block, psycopg.ClientCursor(connection) as cursor:
+    with protect_transaction(connection), psycopg.ClientCursor(connection) as cursor:
         return cursor.execute(query.encode()).fetchone()

@@ -109,6 +109,8 @@ class EndedParent:
         name: the job's name.
         status: completed, dead or cancelled.
         result: the value that its handler returned. It raises as ``EnqueuedJob.result`` does.
+            If the job is dead or cancelled, it is None in ``context.parents``, but raises
+            ``ResultNotStored`` after a wait.
         error: the error message, if it did not succeed.
     """
 
@@ -117,6 +119,11 @@ class EndedParent:
     status: str | None
     result: Any
     error: str | None
+
+    @property
+    def has_result(self) -> bool:
+        """Whether the job is completed, and its result was stored and has not been erased."""
+        return self.status == "completed"
 
 
 @dataclass(frozen=True, slots=True)

@@ -340,7 +340,7 @@ FROM generate_series(0, 15) AS bucket (number)
 -- without  bigint[]  dependents that cannot come back, so the search does not pass through them
 -- limit    int       at least 1
 --
--- Returns `id` of each. Jobs that were cancelled manually or were not needed are not included.
+-- Returns `id` of each. Jobs that were cancelled manually, were not needed or are an offboarded tenant's are not included.
 -- Index   job_dependencies_parent, jobs_active_pkey, jobs_completed_pkey in every partition
 WITH RECURSIVE dependents AS (
     SELECT given.id
@@ -363,7 +363,7 @@ WITH RECURSIVE dependents AS (
         SELECT job_dependencies.job_id FROM job_dependencies WHERE job_dependencies.parent_id = parent.id OFFSET 0
     ) AS child
     WHERE (
-            SELECT @is_cancelled_by_parents(jobs_completed) AND NOT @is_unneeded(jobs_completed)
+            SELECT @is_cancelled_by_parents(jobs_completed) AND NOT @is_unneeded(jobs_completed) AND NOT @is_offboarded(jobs_completed)
             FROM jobs_completed
             WHERE jobs_completed.id = child.job_id
             LIMIT 1

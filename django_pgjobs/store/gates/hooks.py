@@ -49,6 +49,12 @@ def declare_task_hooks(connection: Executor, ids: Iterable[JobId]) -> None:
     execute(connection, "administer/declare_task_hooks", {"ids": list(ids)})
 
 
+def mark_skipped_hooks(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs and mark them to end without hooks. The caller must cancel those returned."""
+    marked = fetch_values(connection, "administer/mark_skipped_hooks", {"ids": list(ids)})
+    return list(dict.fromkeys(marked))
+
+
 def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
     """Map the id of each ``on_failure`` job of these jobs to the id of the job that failed."""
     rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})

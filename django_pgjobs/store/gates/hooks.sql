@@ -77,6 +77,28 @@ ORDER BY task.job_name
 ON CONFLICT (job_name) DO NOTHING
 
 
+-- administer/mark_skipped_hooks: lock jobs that the caller is about to cancel, and mark them to end without their hooks.
+--
+-- ids  bigint[]
+--
+-- Returns `job_id` of each job that was marked, twice if it is in a batch.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+INSERT INTO job_keys (@key_columns())
+SELECT mark.tenant_id, mark.job_name, mark.idempotency_key, mark.job_id, mark.taken_at, mark.expires_at
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+CROSS JOIN LATERAL (
+    SELECT jobs_active.id, jobs_active.batch_id, jobs_active.generation
+    FROM jobs_active
+    WHERE jobs_active.id = wanted.id
+    FOR UPDATE SKIP LOCKED
+) AS job
+CROSS JOIN LATERAL (
+    @skip_marks(job, statement_timestamp())
+) AS mark (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
+RETURNING job_keys.job_id
+
+
 -- administer/find_hook_jobs: find the on_failure jobs that were enqueued with the arguments of the given jobs.
 --
 -- ids  bigint[]  the failed jobs, which must still exist

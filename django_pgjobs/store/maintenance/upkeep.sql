@@ -10,7 +10,9 @@
 -- now           timestamptz  null for the server's clock
 --
 -- next_status gives the job's new status. The attempt is fatal for a suspect that ran alone. A job is
--- retried immediately until two attempts are used, then with backoff.
+-- retried immediately until two attempts are used, then with backoff. If it has no backoff after its first
+-- loss, it keeps its place in the queue. It is then pending at once, and in the newest epoch, because the
+-- floors of the stager and of claims may have passed that place.
 --
 -- If the worker had several jobs in flight, any one of them may have killed it, so the attempt is not
 -- counted for any. But a job with max_attempts = 1 runs again if and only if it had not started.
@@ -35,6 +37,7 @@ WITH found AS MATERIALIZED (
     SELECT @attempt_columns(jobs_active),
         jobs_active.max_attempts,
         jobs_active.lease_expires,
+        jobs_active.losses,
         @is_suspect(jobs_active) AS is_suspect,
         @is_superseded(jobs_active) AS is_superseded,
         @runs_once(jobs_active) AS runs_once,
@@ -81,9 +84,10 @@ expired AS MATERIALIZED (
         found.next_run_ids,
         found.retry_due_at,
         verdict.is_uncounted OR found.is_superseded OR found.retry_due_at IS NOT NULL AS is_uncounted,
-        @next_status(
-            found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
-        ) AS status,
+        CASE
+            WHEN next.status = 'failed' AND found.losses = 0 AND (found.attempt <= 1 OR excuse.is_excused) THEN 'pending'
+            ELSE next.status
+        END AS status,
         excuse.is_excused,
         found.free_retries || jsonb_build_object('shutdown', shutdown.number) AS free_retries,
         CASE
@@ -116,6 +120,11 @@ expired AS MATERIALIZED (
                 ELSE excuse.is_excused OR owners.had_company AND NOT found.is_suspect
             END AS is_uncounted
     ) AS verdict
+    CROSS JOIN LATERAL (
+        SELECT @next_status(
+            found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
+        ) AS status
+    ) AS next
     -- An atomic job that has committed can only be completed.
     WHERE @receipt(found.id) IS NULL
 ),
@@ -142,6 +151,7 @@ waiting AS (
     UPDATE jobs_active
     SET status = expired.status,
         held_by = CASE expired.status WHEN 'blocked' THEN @superseded_gate() END,
+        epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         attempt = greatest(jobs_active.attempt - expired.is_uncounted::integer, 0),
         started_at = CASE
             WHEN expired.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
@@ -155,14 +165,17 @@ waiting AS (
         END),
         is_probe = false,
         cancel_requested = false,
-        -- A job that is lost again and again before its only attempt starts backs off too.
-        scheduled_at = greatest(expired.retry_due_at, expired.finished_at) + (NOT expired.is_excused)::integer * @backoff(
-            %(backoff_base)s::interval, %(backoff_cap)s::interval, greatest(expired.attempt, jobs_active.losses - 2), 1
-        ),
+        scheduled_at = CASE
+            WHEN expired.status = 'pending' THEN jobs_active.scheduled_at
+            -- A job that is lost again and again before its only attempt starts backs off too.
+            ELSE greatest(expired.retry_due_at, expired.finished_at) + (NOT expired.is_excused)::integer * @backoff(
+                %(backoff_base)s::interval, %(backoff_cap)s::interval, greatest(expired.attempt, jobs_active.losses - 2), 1
+            )
+        END,
         @clear_lease()
     FROM expired
     WHERE @is_owned_by(jobs_active, expired, expired.locked_by)
-        AND expired.status IN ('failed', 'retryable', 'blocked')
+        AND expired.status IN ('pending', 'failed', 'retryable', 'blocked')
     RETURNING jobs_active.id
 ),
 finished AS (
@@ -448,7 +461,7 @@ WHERE job_workers.worker_id = %(worker_id)s::text
 -- lost_after  interval  the time since the last heartbeat
 --
 -- This only affects the list of workers. A lost worker's jobs are requeued when their leases expire.
--- A worker that was stopping stays until then, because reap_leases reads its row.
+-- It stays until then, because reap_leases reads its row, and an operator may recover its jobs sooner.
 --
 -- Returns `worker_id` of each.
 -- Locks   the workers' rows, SKIP LOCKED, until commit.
@@ -458,9 +471,9 @@ WHERE job_workers.worker_id = ANY (
             SELECT worker.worker_id
             FROM job_workers AS worker
             WHERE worker.heartbeat_at < clock_timestamp() - %(lost_after)s::interval
-                AND NOT (worker.is_stopping AND worker.worker_id = ANY (
+                AND worker.worker_id <> ALL (
                     ARRAY(SELECT jobs_active.locked_by FROM jobs_active WHERE @is_running(jobs_active))
-                ))
+                )
             FOR UPDATE SKIP LOCKED
         )
     )

@@ -87,8 +87,8 @@ class RefusedJobs:
 class ErrorGroup:
     """Failed attempts whose errors have the same fingerprint.
 
-    ``error_class``, ``job_id``, ``job_name``, ``error_message`` and ``traceback`` (its last 10,000
-    characters) come from the latest attempt.
+    ``error_class``, ``job_name``, ``error_message`` and ``traceback`` (its last 10,000 characters)
+    come from the latest attempt. So does ``job_id``, unless the group has a dead job to name.
 
     Attributes:
         count: the number of recent attempts, up to 10,000.

@@ -11,6 +11,8 @@
 -- webhooks die by expiring, so that fingerprint has a separate bound. count_unexpected_deaths tells whether a bound
 -- may have been reached.
 --
+-- The jobs of offboarded tenants are left out too.
+--
 -- Events that expired share one fingerprint, so they are grouped by the class of their last error. An event
 -- without an error only waited, for example behind a breaker. It is counted with the earliest error, so that one
 -- outage is one group.
@@ -53,7 +55,7 @@ examined AS (
 found AS (
     SELECT @death_columns(examined)
     FROM examined
-    WHERE NOT @is_customers_matter(examined)
+    WHERE NOT @is_customers_matter(examined) AND NOT @is_offboarded(examined)
     LIMIT %(most)s::integer
 ),
 dead AS (
@@ -239,7 +241,7 @@ SELECT counted.fingerprint,
     oldest.finished_at AS first_seen,
     oldest.release AS first_release,
     newest.finished_at AS last_seen,
-    newest.job_id,
+    coalesce(buried.job_id, newest.job_id) AS job_id,
     newest.job_name,
     newest.error_message,
     newest.traceback,
@@ -270,9 +272,9 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) AS newest
 CROSS JOIN LATERAL (
-    SELECT count(*) AS count
+    SELECT count(*) AS count, max(bounded.id) AS job_id
     FROM (
-        SELECT
+        SELECT jobs_completed.id
         FROM jobs_completed
         WHERE jobs_completed.fingerprint = counted.fingerprint
             AND jobs_completed.status = 'dead'

@@ -6,13 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Literal, TypeVar, cast
+from typing import Final, Literal, TypeVar
 
-import psycopg
 from django.db import DatabaseError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import InFailedSqlTransaction, QueryCanceled
-from psycopg.pq import TransactionStatus
 
 from ..connections.bounded import BoundedConnection
 from ..connections.stateless import SET_SNAPSHOT, StatelessConnection
@@ -23,6 +21,7 @@ from ..execute import (
     fetch_rows,
     fetch_value,
     fetch_values,
+    is_in_transaction,
     open_transaction,
     run,
 )
@@ -138,7 +137,7 @@ def read_only(connection: Executor) -> Iterator[None]:
 
     If the caller already has a transaction open, the block joins it and changes nothing about it.
     """
-    if _is_in_transaction(connection):
+    if is_in_transaction(connection):
         yield
     elif isinstance(connection, StatelessConnection):
         with connection.snapshot():
@@ -193,10 +192,3 @@ def _is_timeout(error: BaseException) -> bool:
     if isinstance(cause, InFailedSqlTransaction) and cause.__context__:
         return _is_timeout(cause.__context__)
     return isinstance(cause, QueryCanceled)
-
-
-def _is_in_transaction(connection: Executor) -> bool:
-    if isinstance(connection, BaseDatabaseWrapper):
-        return not connection.get_autocommit()
-    raw = cast("psycopg.Connection[Any]", connection)
-    return not raw.autocommit or raw.info.transaction_status != TransactionStatus.IDLE

@@ -132,6 +132,15 @@ class UnreadMessage:
     age: timedelta
 
 
+@dataclass(frozen=True, slots=True)
+class DeadRecipients:
+    """The dead jobs of one name that have unread messages. ``job_id`` is the first of them."""
+
+    job_name: str
+    job_id: JobId
+    count: int
+
+
 def list_expired_jobs(
     connection: Executor, *, since: datetime, most: int, tenants: Collection[int] | None = None
 ) -> list[ExpiredJobs]:
@@ -208,6 +217,14 @@ def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
     """Return the workflows that have waited so long for a job or batch that they may deadlock."""
     params = {"walked": walked, "target": DEFAULT_TARGET_WAIT}
     return fetch_rows(connection, "observe/list_long_waits", params, LongWait)
+
+
+def list_dead_recipients(
+    connection: Executor, *, since: datetime, limit: int
+) -> list[DeadRecipients]:
+    """Return the dead jobs with unread messages that have died or got one recently."""
+    params = {"since": since, "limit": limit}
+    return fetch_rows(connection, "observe/list_dead_recipients", params, DeadRecipients)
 
 
 def list_unread_messages(connection: Executor, *, walked: int, limit: int) -> list[UnreadMessage]:

@@ -260,6 +260,41 @@ LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
 WHERE statement_timestamp() - wait.started_at > coalesce(queue_config.target, %(target)s::interval) / 2
 
 
+-- observe/list_dead_recipients: count the dead jobs that have unread messages, by name.
+--
+-- since  timestamptz  only those that have died, or got a message while dead, since then
+-- limit  int          examine this many of each
+--
+-- Returns one row per name; see DeadRecipients for the columns.
+-- Index   jobs_completed_unsuccessful, pgjobs_messages_sent_to_dead, pgjobs_messages_pkey
+WITH candidates AS MATERIALIZED (
+    (
+        SELECT job.id
+        FROM jobs_completed AS job
+        WHERE job.status = 'dead' AND job.completed_at >= %(since)s::timestamptz
+        ORDER BY job.id DESC
+        LIMIT %(limit)s::integer
+    )
+    UNION
+    (
+        SELECT message.job_id
+        FROM pgjobs_messages AS message
+        WHERE message.is_sent_to_dead AND message.sent_at >= %(since)s::timestamptz
+        ORDER BY message.sent_at DESC
+        LIMIT %(limit)s::integer
+    )
+)
+SELECT job.job_name, min(job.id) AS job_id, count(*) AS count
+FROM @finished_rows(ARRAY(
+    SELECT candidates.id
+    FROM candidates
+    WHERE (SELECT true FROM pgjobs_messages AS message WHERE message.job_id = candidates.id AND @is_unread(message) LIMIT 1)
+)) AS job
+WHERE job.status = 'dead' AND NOT @is_offboarded(job)
+GROUP BY job.job_name
+ORDER BY job.job_name
+
+
 -- observe/list_unread_messages: list the messages that have been unread for over half of the target, while their job waits for one.
 --
 -- walked  int       examine this many jobs with messages, oldest first

@@ -215,8 +215,8 @@ completed AS (@put_rows(jobs_completed, %(completed)s::text[])),
 attempts AS (@put_rows(job_attempts, %(attempts)s::text[])),
 -- Reset the fencing token, because this shard's tokens may be lower than the other shard's.
 cursors AS (
-    INSERT INTO job_cursors (job_id, fence_token, cursor, after_step)
-    SELECT kept.job_id, 0, kept.cursor, kept.after_step
+    INSERT INTO job_cursors (job_id, fence_token, cursor, after_step, key_order)
+    SELECT kept.job_id, 0, kept.cursor, kept.after_step, kept.key_order
     FROM @taken_rows(job_cursors, %(cursors)s::text[])
 ),
 dependencies AS (@put_rows(job_dependencies, %(dependencies)s::text[])),

@@ -71,6 +71,7 @@ PLANNED_FOR_DJANGO: Final = {
     "keys/lock_debounced": '"position" bigint, id bigint',
     "keys/replace_jobs": "queue_name text, gates text[]",
     "keys/share_keys": None,
+    "steps/open_step": "job_id bigint",
     "steps/save_step": "cancel_requested boolean, has_failures boolean, keeps_snapshot boolean",
 }
 

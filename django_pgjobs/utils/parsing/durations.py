@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 
 from django.utils import dateparse
 
+from ..decimals import own_arithmetic
 from .errors import ParseError, clean_text, gettext_noop
 from .plain_values import from_numpy
 from .scalars import NUMBER, parse_decimal
@@ -52,7 +53,11 @@ def parse_duration(value: object) -> timedelta:
     """Read a duration, which may be zero or negative. A number without a unit means seconds."""
     if isinstance(value, timedelta):
         return value
-    value = from_numpy(value)
+    with own_arithmetic():
+        return _read_duration(from_numpy(value))
+
+
+def _read_duration(value: object) -> timedelta:
     try:
         if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
             seconds = parse_decimal(value)

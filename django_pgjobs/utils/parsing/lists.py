@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ...adapters.task_objects import explain_other_backend, is_task_result, runs_as_job
+from ..result_ids import RESULT_ID
 from .errors import ParseError, clean_text, gettext_noop, unquote
 from .plain_values import from_numpy
 
@@ -43,7 +44,7 @@ def parse_list(value: object, *, spaces: bool = False) -> list[str]:
 def parse_id(value: object) -> int:
     """Read one id, such as ``1317``, ``"#1317"``, ``"job 1317"``, ``"id=1317"`` or ``"1,317"``.
 
-    A Django task's result stands for the id of its job.
+    A Django task's result, or that result's id, stands for the id of its job.
     """
     if not isinstance(value, int | str) and is_task_result(value):
         if not runs_as_job(value.task):
@@ -55,6 +56,8 @@ def parse_id(value: object) -> int:
         text = _LABEL.sub("", _strip_brackets(clean_text(value).rstrip(".,;: ")), count=2)
         if _THOUSANDS.fullmatch(text):
             text = text.replace(",", "")
+        if result_id := RESULT_ID.fullmatch(text):
+            text = result_id[1]
         number = int(text) if text.isdecimal() else None
     if not isinstance(number, int) or isinstance(number, bool) or not 0 < number < _ID_LIMIT:
         raise ParseError(

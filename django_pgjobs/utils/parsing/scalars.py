@@ -6,6 +6,7 @@ import re
 from decimal import Decimal
 from typing import Final
 
+from ..decimals import own_arithmetic
 from .errors import ParseError, clean_text, gettext_noop
 
 #: An unsigned number, for use in other patterns. ``parse_decimal`` decides if a match is valid.
@@ -75,7 +76,8 @@ def parse_size(value: object) -> int:
     number, prefix = match.groups()
     if prefix is None:
         return parse_integer(number)
-    return int(parse_decimal(number) * 1024 ** ("kmgt".index(prefix) + 1))
+    with own_arithmetic():
+        return int(parse_decimal(number) * 1024 ** ("kmgt".index(prefix) + 1))
 
 
 def parse_boolean(value: object) -> bool:

@@ -43,9 +43,10 @@ from ...store.finish import (
     end_attempts,
     find_row_locked_jobs,
 )
+from ...store.outage_log import describe
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight, Submission
-from ..outages import PoisonRowDetector, describe
+from ..outages import PoisonRowDetector
 from ..service_thread import ServiceThread
 from ..stages import after_write, before_write
 from ..stages.interface import FinishContext, Integrations, PendingEnding, RecordedAttempt

@@ -29,9 +29,10 @@ from ...handler.errors import as_ascii, escaped
 from ...handler.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
+from ...store.outage_log import describe
 from ...store.outages import is_transient
 from ...store.output import NewPiece, append_output, discard_output, resume_output
-from ..outages import PoisonRowDetector, describe
+from ..outages import PoisonRowDetector
 
 logger = logging.getLogger("django_pgjobs.worker")
 

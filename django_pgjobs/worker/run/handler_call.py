@@ -89,6 +89,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
         return _call_in_own_loop(definition, context)
     forks_before = _forks.count
     lifecycle = definition.lifecycle
+    context._runner_id = threading.get_ident()
     try:
         try:
             with Haltable(context):
@@ -162,6 +163,7 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 
 async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
     """Await a handler's coroutine, and then tell the job's lifecycle how it ended."""
+    context._runner_id = id(asyncio.current_task())
     try:
         result = await await_haltable(context, awaitable)
         _raise_returned(result, lifecycle, context)

@@ -25,10 +25,10 @@ def rows_of(response):
     ("action", "subject", "ids", "expected"),
     [
         ("cancel jobs", "", [108], "cancelled job #108"),
-        ("cancel jobs", "108", [], "cancelled job #108"),
+        ("cancel jobs", "108", [], "asked to cancel job #108"),
         ("cancel jobs", "", [1, 2, 3, 4], "cancelled jobs #1, #2, #3 …"),
-        ("cancel jobs", "1, 2 …", [], "cancelled jobs #1, #2 …"),
-        ("cancel jobs", "tenant:7", [], "cancelled jobs (Tenant 7)"),
+        ("cancel jobs", "1, 2 …", [], "asked to cancel jobs #1, #2 …"),
+        ("cancel jobs", "tenant:7", [], "asked to cancel jobs (Tenant 7)"),
         ("redrive jobs", "status:dead job:a.b since:2025-01-01", [], "retried jobs (dead, a.b)"),
         ("cancel jobs", "", [], "cancelled jobs"),
         ("stop to cancel jobs", "108", [], "stopped cancelling jobs #108"),

@@ -258,13 +258,3 @@ def test_the_add_page_of_queues_pauses_a_queue(client_of):
     assert client.post(page, {"queue_name": "email"}).status_code == 302
     assert client_of(*VIEW_ALL).post(page, {"queue_name": "other"}).status_code == 403
     assert list(QueueConfig.objects.values_list("pk", "paused")) == [("email", True)]
-
-
-@pytest.mark.parametrize(("value", "name"), [("1", "active"), ("0", "paused")])
-def test_schedules_can_be_filtered_by_enabled(viewer, value, name):
-    factories.CronScheduleFactory(name="active")
-    factories.CronScheduleFactory(name="paused", enabled=False)
-
-    page = viewer.get(url("cronschedule"), {"enabled__exact": value})
-
-    assert [line.schedule.name for line in page.context["schedules"]] == [name]

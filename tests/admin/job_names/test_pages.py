@@ -228,7 +228,7 @@ def test_a_past_start_is_confirmed_and_an_unserved_queue_is_named(manager):
 def test_the_move_form_suggests_served_queues(manager):
     worker(queues=["served"])
 
-    assert "served" in manager.get(url("activejob", "move")).context["queues"]
+    assert "served" in manager.get(url("activejob", "move")).context["suggestions"]
 
 
 def test_a_limited_user_enqueues_only_for_their_tenants(limited):

@@ -18,7 +18,7 @@ from django_pgjobs.models import AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations.actions import step_forecasts
-from django_pgjobs.operations.actions.rescheduling import replay_workflow
+from django_pgjobs.operations.actions.rescheduling import replay_workflows
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
 from tests.tiers import sample
@@ -249,20 +249,25 @@ def once(declare):
 
     def once(case):
         def pay(context):
-            if case == "stopped early":
+            if case == "saw a cancellation":
                 get_job(context.id).cancel()
                 return context.is_cancelled
             if case == "outcome unknown":
                 raise SystemExit(1)
+            if case == "stopped early":
+                return None
             return object()
 
         @declare(name="tests.pay", backoff=0)
         def handler(context: JobContext) -> None:
             context.step("pay", lambda: pay(context), max_attempts=1)
-            context.step("tell", int)
+            raise Cancel
 
         job = run(handler)
         run_jobs(raise_errors=False)
+        if case == "stopped early":
+            # Only a stored step has this mark.
+            JobStep.objects.filter(name="pay").update(stopped_early=True)
         return job
 
     return once
@@ -272,7 +277,8 @@ def once(declare):
     ("case", "said", "note"),
     [
         ("result not stored", "step 'pay' has succeeded", step_forecasts.REPEATS_CALL),
-        ("outcome unknown", "'pay' has max_attempts=1", step_forecasts.REPEATS_ONCE_ONLY),
+        ("outcome unknown", "'pay' must not run twice", step_forecasts.REPEATS_ONCE_ONLY),
+        ("saw a cancellation", "saw a cancellation", step_forecasts.STOPS_AT_CANCELLED),
         ("stopped early", "'pay' has stopped early", step_forecasts.REPEATS_STOPPED),
     ],
 )
@@ -283,11 +289,12 @@ def test_a_call_that_a_retry_repeats_is_named(operator, once, case, said, note):
     bulk = operator.get(url("completedjob", "redrive"), {"status": get_job(job.id).status})
     problems = [str(problem) for problem, _fix in losses(operator)]
 
-    assert page.context["steps"][0].state == case
+    assert page.context["steps"][0].state == case.replace("saw a cancellation", "outcome unknown")
     for text in (text_of(page), text_of(page_of(operator, job, "act-redrive")), why(job)):
         assert said in text
     assert bulk.context["seen"].notes[note] == 1
-    assert ("calls a step again" in str(problems)) == (case != "stopped early")
+    is_dead = case in {"result not stored", "outcome unknown"}
+    assert ("calls a step again" in str(problems)) == is_dead
 
 
 @pytest.fixture
@@ -330,8 +337,8 @@ def test_a_replay_needs_the_permission_and_the_tenant(operator, viewer, approval
     job = run(approval, kind="sleep")
 
     with pytest.raises(PermissionRequired):
-        replay_workflow(viewer.user, job.id)
+        replay_workflows(viewer.user, [job.id])
     settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
 
-    assert not replay_workflow(operator.user, job.id)
+    assert not replay_workflows(operator.user, [job.id]).rescheduled
     assert get_job(job.id).status == "retryable"

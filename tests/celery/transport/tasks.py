@@ -105,6 +105,12 @@ def ignored():
     raise Ignore
 
 
+@task(bind=True)
+def ignored_in_state(self, state, meta):
+    self.update_state(state=state, meta=meta)
+    raise Ignore
+
+
 @task(acks_late=True)
 def rejected(requeue):
     raise Reject("busy", requeue=requeue)

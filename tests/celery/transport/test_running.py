@@ -13,7 +13,7 @@ from django.db import connection
 from django.db.models.functions import Now
 from kombu.exceptions import ContentDisallowed, DecodeError
 
-from django_pgjobs import operations
+from django_pgjobs import Retry, operations
 from django_pgjobs.celery.running.definitions import build_definition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, UnknownJob
@@ -93,6 +93,29 @@ class TestRunning:
         tasks.ignored.delay()
 
         assert [run.outcome for run in run_jobs()] == ["completed"]
+
+    @pytest.mark.parametrize(
+        ("state", "meta", "status"),
+        [
+            ("FAILURE", {"exc_type": "KeyError", "exc_message": ["a"]}, "dead"),
+            ("FAILURE", {"reason": "Not an exception."}, "dead"),
+            ("SKIPPED", {}, "completed"),
+        ],
+    )
+    def test_after_ignore_the_job_follows_the_stored_state(self, state, meta, status):
+        tasks.ignored_in_state.delay(state, meta)
+
+        run, *_settling = run_jobs(raise_errors=False)
+
+        assert run.job.status == status
+
+    def test_our_own_outcome_is_a_failure_to_celery(self, monkeypatch):
+        monkeypatch.setattr(tasks, "Ignore", Retry)
+        result = tasks.ignored.delay()
+
+        run_jobs(raise_errors=False)
+
+        assert result.state == "FAILURE"
 
     def test_reject_requeues_the_job_or_makes_it_dead(self):
         tasks.rejected.delay(True)

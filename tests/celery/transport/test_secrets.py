@@ -1,4 +1,4 @@
-"""A secret in a task's arguments causes a warning, and is masked in summaries."""
+"""A secret in a task's arguments is encrypted or causes a warning, and is masked."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import pytest
 from celery import Celery
 
 from django_pgjobs.celery.running.definitions import register
-from django_pgjobs.definitions.privacy.encryption import new_key
+from django_pgjobs.definitions.privacy.encryption import encrypted_names, new_key
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.management.calls import run
 from tests.security.secret_links import LINK, first_warning, summaries
@@ -23,7 +24,8 @@ def mail(monkeypatch):
 
     @app.task(name="mail.send", bind=True, shared=False, lazy=False)
     def send(self, to, password=None):
-        raise PermissionError(f"{self.name}: {to} is not {password}")
+        if to != "known":
+            raise PermissionError(f"{self.name}: {to} is not {password}")
 
     register(app, registry, [send.name])
     return send
@@ -46,8 +48,25 @@ def test_a_secret_is_reported_and_masked(
 
     mail.apply_async(*call, serializer=serializer)
 
-    assert caplog.text.count("JOB_RETENTION") == 1
+    is_encrypted = bool(encrypted_names(ActiveJob.objects.get().payload))
+    assert is_encrypted == (serializer == "json")
+    assert caplog.text.count("JOB_RETENTION") == (not is_encrypted)
     assert (caplog.text + summaries(admin_client)).count("canary") == 0
+
+
+@pytest.mark.parametrize("call", [(("known", "canary"), {}), (("known",), {"password": "canary"})])
+@pytest.mark.parametrize("secrets", ["warn", "allow"], ids=["encrypted", "sent readable"])
+def test_a_completed_task_loses_only_its_password(mail, call, secrets, settings):
+    defaults = settings.PGJOBS
+    settings.PGJOBS = defaults | {"SECRETS": secrets}
+    mail.apply_async(*call)
+    settings.PGJOBS = defaults
+    assert ("canary" in str(ActiveJob.objects.get().payload)) == (secrets == "allow")
+
+    run_jobs()
+
+    kept = str(CompletedJob.objects.get().payload)
+    assert ("canary" in kept, "known" in kept, "[removed" in kept) == (False, True, True)
 
 
 def test_harmless_allowed_and_encrypted_arguments_cause_no_warning(mail, settings, caplog):

@@ -1,4 +1,4 @@
-"""Promises about jobs with keys: unique, unique_for, idempotency_key, replace and debounce."""
+"""Promises about jobs with keys: unique, unique_for, unique_key, replace and debounce."""
 
 from __future__ import annotations
 

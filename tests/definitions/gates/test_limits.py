@@ -12,10 +12,11 @@ import pytest
 
 from django_pgjobs.arguments.payloads import encode_payload
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
+from django_pgjobs.definitions.gates.exhaustion import LimitExhausted
 from django_pgjobs.definitions.gates.limits import Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
+from django_pgjobs.outcomes import without_group
 
 
 def noop(customer: int = 0, *, size: int = 1) -> None:
@@ -215,19 +216,15 @@ def test_a_value_has_one_key_however_it_is_written(values, keys):
 
 
 def test_an_exhausted_limit_does_not_hide_another_error_of_its_group():
-    assert (
-        find_limit_exhausted(ExceptionGroup("both", [LimitExhausted("bank"), ValueError()]))
-        is None
-    )
+    group = BaseExceptionGroup("both", [LimitExhausted("bank"), ValueError()])
+
+    assert without_group(group) is group
 
 
 def test_the_longest_exhaustion_of_nested_groups_applies():
     short, long = LimitExhausted("bank", 5), LimitExhausted("bank", 60)
 
-    assert (
-        find_limit_exhausted(BaseExceptionGroup("", [short, BaseExceptionGroup("", [long])]))
-        is long
-    )
+    assert without_group(BaseExceptionGroup("", [short, BaseExceptionGroup("", [long])])) is long
 
 
 @pytest.mark.parametrize("unit", ["second", "minute", "hour", "day"])

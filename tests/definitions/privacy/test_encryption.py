@@ -11,10 +11,10 @@ from django_pgjobs.definitions.privacy.encryption import (
     decrypt_arguments,
     encrypt_arguments,
     encrypted_names,
-    key_problem,
     needs_new_key,
     new_key,
 )
+from django_pgjobs.definitions.privacy.keys import key_problem
 from django_pgjobs.exceptions import UndecodablePayload
 from django_pgjobs.handler.encryption import (
     CURSOR,
@@ -110,8 +110,8 @@ def test_the_option_overrides_the_setting(declare, settings, default, option, na
     def pay(**arguments): ...
 
     assert encrypted_names(json.loads(pay.prepare(iban="", note="a").row.payload)) == names
-    assert should_encrypt_values(pay.name) is bool(names)
-    assert should_encrypt_values(pay.name, has_encrypted=True)
+    assert should_encrypt_values(pay.name, None) is bool(names)
+    assert should_encrypt_values(pay.name, '{"iban": {"$encrypted": ["00000000", "gAAAA"]}}')
 
 
 def test_one_argument_with_an_old_key_calls_for_a_rotation(settings, ciphertext):

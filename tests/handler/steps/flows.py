@@ -49,7 +49,8 @@ GRACE = 2
 def _outlast_cancellation(context: JobContext) -> None:
     while not get_job(context.id).cancel():
         time.sleep(0.05)
-    while not context.is_cancelled:
+    # Not is_cancelled: a step that has seen that isn't recorded.
+    while not context._stop_reason:
         time.sleep(0.05)
     time.sleep(2 * GRACE)
 

@@ -138,7 +138,7 @@ def test_a_child_that_another_request_relies_on_is_spared_with_its_own_children(
 
 
 def test_a_shared_child_is_cancelled_with_the_last_of_its_workflows(start):
-    shared = noop.using(idempotency_key="k", delay=60).enqueue
+    shared = noop.using(unique_key="k", delay=60).enqueue
     first, second = start(shared, shared), start(shared)
     run_jobs()
 
@@ -152,7 +152,7 @@ def test_a_shared_child_is_cancelled_with_the_last_of_its_workflows(start):
 
 @pytest.mark.parametrize(("commits", "status"), [(False, "cancelled"), (True, "scheduled")])
 def test_an_open_replace_spares_a_child_only_if_it_commits(start, commits, status):
-    keyed = noop.using(idempotency_key="k", delay=60)
+    keyed = noop.using(unique_key="k", delay=60)
     job = start(keyed.enqueue)
     run_jobs()
 

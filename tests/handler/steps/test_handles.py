@@ -49,7 +49,7 @@ def test_a_job_is_found_by_its_key_within_its_tenant(order, options, has_parent)
 
 
 def test_a_job_is_found_by_its_idempotency_key():
-    keyed = noop.using(idempotency_key="k", tenant=3)
+    keyed = noop.using(unique_key="k", tenant=3)
 
     assert keyed.enqueue().id == keyed.find().id
     with pytest.raises(InvalidOption):
@@ -93,7 +93,7 @@ def test_a_message_never_reaches_new_arguments(order, debounce):
 @pytest.fixture
 def pay_run(declare):
     """Return a waiting workflow, and a job that it has only found by its key."""
-    unique = later.using(idempotency_key="k")
+    unique = later.using(unique_key="k")
     stranger = unique.enqueue()
 
     @declare

@@ -15,14 +15,14 @@ pytestmark = pytest.mark.django_db
 
 def test_a_suspended_job_keeps_its_group_and_key_and_does_not_expire(flow, calls):
     handler = flow().using(group="g")
-    job = handler.using(idempotency_key="k", expires=60).enqueue()
+    job = handler.using(unique_key="k", expires=60).enqueue()
     handler.enqueue()
     run_jobs()
     advance("1 hour")
     run_jobs()
 
     assert calls == ["first"]
-    assert handler.using(idempotency_key="k").enqueue().id == job.id
+    assert handler.using(unique_key="k").enqueue().id == job.id
     job.send("answer")
     run_jobs()
     assert calls == ["first", "last", "first"]

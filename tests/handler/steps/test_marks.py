@@ -8,12 +8,18 @@ from contextlib import suppress
 from functools import partial
 
 import pytest
+from asgiref.sync import sync_to_async
+from django.contrib.auth.models import Group
 from django.db import connection
 
 from django_pgjobs import Cancel, JobContext, Retry, Snooze, get_job, operations
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.handler.context import mark_cancelled
+from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
+from django_pgjobs.monitoring.jobs.repairs import describe_retry
+from django_pgjobs.operations.actions.step_forecasts import STOPS_AT_CANCELLED, notes_on_steps
 from django_pgjobs.store import step_marks, steps
 from django_pgjobs.testing import run_jobs
 from tests.factories import running_job
@@ -169,15 +175,23 @@ class TestStoppingEarly:
         return get_job(job.id).steps()["copy"]
 
     @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
-    def test_the_result_stays_until_a_redrive_runs_the_step_again(self, upload, kind):
+    def test_it_has_no_result_until_a_redrive_runs_it_again(self, upload, kind):
         job = upload(kind)
-        step = job.steps()["copy"]
-        assert (step.status, step.result, step.stopped_early) == ("finished", ["a"], True)
+        assert JobStep.objects.values_list("result", "error", "stopped_early").get() == (None,) * 3
 
         step = self.redrive(job)
 
         assert (step.result, step.stopped_early) == (["a", "b", "c"], False)
         assert self.deleted == ["abc"]
+
+    def test_a_stored_mark_still_makes_a_redrive_run_it_again(self, upload):
+        job = upload(should_stop=lambda context: True)
+        JobStep.objects.filter(name="copy").update(stopped_early=True)
+        assert job.steps()["copy"].stopped_early
+
+        step = self.redrive(job)
+
+        assert (step.result, step.stopped_early) == (["a", "b"], False)
 
     @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
     @pytest.mark.parametrize("encrypts", [False, True])
@@ -205,12 +219,111 @@ class TestStoppingEarly:
             with ThreadPoolExecutor(1) as pool:
                 return pool.submit(lambda: context.is_cancelled).result()
 
-        assert upload(should_stop=should_stop).steps()["copy"].stopped_early
+        assert self.redrive(upload(should_stop=should_stop)).result == ["a", "b", "c"]
 
     def test_a_step_that_never_asks_stays_finished(self, upload):
         job = upload(should_stop=lambda context: True)
 
         assert self.redrive(job).result == ["a"]
+
+
+def cancel_once(context):
+    """Cancel the job in its first attempt, and return whether it is cancelled."""
+    if context.claims == 1:
+        mark_cancelled(context)
+    return context.is_cancelled
+
+
+def test_an_atomic_step_that_sees_a_cancellation_repeats_no_write(declare):
+    @declare
+    def credit(context: JobContext):
+        def credit_all():
+            for number in range(4):
+                Group.objects.create(name=f"{number} in {context.claims}")
+                if number == 1 and cancel_once(context):
+                    return
+
+        context.step("credit", credit_all, atomic=True)
+
+    job = credit.enqueue()
+    run_jobs()
+    assert (job.status, Group.objects.count()) == ("cancelled", 0)
+
+    job.redrive()
+    run_jobs()
+    assert (job.status, Group.objects.count()) == ("completed", 4)
+
+
+@pytest.mark.parametrize("error", [None, Cancel(), ValueError()], ids=repr)
+def test_only_a_retry_from_a_once_only_step_repeats_it_after_a_cancellation(declare, error):
+    effects = []
+
+    @declare
+    def refund(context: JobContext):
+        def pay():
+            effects.append("paid")
+            if cancel_once(context) and error:
+                get_job(context.id).cancel()
+                raise error
+
+        try:
+            context.step("pay", pay, max_attempts=1)
+        except Exception:
+            context.step("undo", partial(effects.append, "undone"))
+
+    job = refund.enqueue()
+    run_jobs(raise_errors=False)
+    row = CompletedJob.objects.get()
+    assert row.status == "cancelled"
+    assert "retry from that step" in " ".join(describe_retry(row))
+    assert list(notes_on_steps([row])) == [(job.id, STOPS_AT_CANCELLED)]
+
+    job.redrive()
+    run_jobs(raise_errors=False)
+    assert (job.status, effects) == ("dead", ["paid"])
+    assert "from that step" in last_error(job)
+
+    operations.redrive_from_step(job.id, "pay")
+    run_jobs()
+    assert (get_job(job.id).status, effects) == ("completed", ["paid", "paid"])
+
+
+@pytest.mark.parametrize("other", ["fails", "wins"])
+def test_no_other_branch_ends_the_handler_before_an_interrupted_step(declare, other):
+    uploads = []
+
+    @declare
+    async def publish(context: JobContext):
+        has_run = asyncio.Event()
+
+        async def check():
+            has_run.set()
+            if other == "fails":
+                raise ValueError
+
+        async def upload():
+            if context.claims == 1:
+                await has_run.wait()
+            if not await sync_to_async(cancel_once)(context):
+                uploads.append(1)
+
+        steps = context.astep("check", check), context.astep("upload", upload)
+        if other == "fails":
+            with suppress(ValueError):
+                await asyncio.gather(*steps)
+        else:
+            tasks = list(map(asyncio.ensure_future, steps))
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            tasks[1].cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    job = publish.enqueue()
+    run_jobs()
+    assert job.status == "cancelled"
+    job.redrive()
+    run_jobs()
+
+    assert (job.status, uploads) == ("completed", [1])
 
 
 @pytest.mark.parametrize("atomic", [False, True])

@@ -9,7 +9,7 @@ from django.db import connection as django_connection
 
 from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.definitions.privacy.encryption import new_key
-from django_pgjobs.exceptions import StepError, UndecodablePayload
+from django_pgjobs.exceptions import UndecodablePayload
 from django_pgjobs.handler.steps.values import StepCipher
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.steps import Resumer
@@ -91,7 +91,7 @@ def test_erasure_removes_the_results_that_waiting_jobs_have_copied(declare):
     def handler(context: JobContext) -> list:
         ended = [context.wait_for_job("job", child.id), *context.wait_for_batch("all", batch.id)]
         context.sleep("pause", 60)
-        return [one.result for one in ended]
+        return [one.result if one.has_result else one.status for one in ended]
 
     job = handler.enqueue()
     run_jobs()
@@ -101,9 +101,9 @@ def test_erasure_removes_the_results_that_waiting_jobs_have_copied(declare):
 
     assert SECRET not in stored()
     advance(60)
-    with pytest.raises(StepError, match="erased"):
-        run_jobs()
-    assert job.status == "dead"
+    run_jobs()
+    assert job.result == ["completed", "completed"]
+    assert SECRET not in stored()
 
 
 @pytest.mark.slow

@@ -15,14 +15,19 @@ from django.utils import timezone
 
 from django_pgjobs import JobContext, Retry, Snooze, enqueue_batch, get_job, operations
 from django_pgjobs.definitions.privacy.encryption import decrypt_arguments, new_key
-from django_pgjobs.exceptions import EncryptionKeyMissing, EnqueueError, InvalidPayload, StepError
+from django_pgjobs.exceptions import (
+    EncryptionKeyMissing,
+    EnqueueError,
+    InvalidPayload,
+    ResultNotStored,
+    StepError,
+)
 from django_pgjobs.handler.steps import journal
 from django_pgjobs.handler.steps.failures import encode_exception
 from django_pgjobs.handler.steps.values import FAILED
 from django_pgjobs.operations import Person
 from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.producer.handles.messages import send_message
-from django_pgjobs.store import steps as store
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import echo
 from tests.handler.steps.samples import SECRET, Declined, stored
@@ -287,7 +292,7 @@ def test_messages_are_received_once_and_in_order(declare, settings, encrypts):
 
 
 def test_unread_messages_are_limited(declare, monkeypatch):
-    monkeypatch.setattr(store, "MAX_UNREAD", 1)
+    monkeypatch.setattr("django_pgjobs.store.messages.MAX_UNREAD", 1)
 
     @declare
     def handler(context: JobContext) -> None:
@@ -310,7 +315,7 @@ def test_the_result_of_a_purged_member_is_kept_or_missed_loudly(declare, is_wait
     batch = enqueue_batch([echo.prepare(1), echo.using(delay=60).prepare(2)])
     (first,) = run_jobs()
 
-    @declare
+    @declare(max_attempts=1)
     def handler(context: JobContext) -> None:
         assert [one.result for one in context.wait_for_batch("all", batch.id)] == [1, 2]
 
@@ -319,7 +324,7 @@ def test_the_result_of_a_purged_member_is_kept_or_missed_loudly(declare, is_wait
         run_jobs()
     operations.purge(first.id)
 
-    assert finish(job) == ([] if is_waiting else [StepError])
+    assert finish(job) == ([] if is_waiting else [ResultNotStored])
     assert job.status == ("completed" if is_waiting else "dead")
 
 

@@ -39,7 +39,8 @@ def run_worker(processes, tmp_path):
     return run
 
 
-@pytest.mark.parametrize(("first", "second"), [("c3ad8fac", None), (None, "c3ad8fac")])
+@pytest.mark.slow
+@pytest.mark.parametrize(("first", "second"), [("d8f232e60", None), (None, "d8f232e60")])
 def test_another_release_finishes_suspended_workflows(processes, run_worker, first, second):
     handlers = (flows.retried, flows.polling, flows.saga, flows.drip, flows.deployed)
     ids = [insert_job(processes.connection, handler) for handler in handlers]
@@ -52,6 +53,7 @@ def test_another_release_finishes_suspended_workflows(processes, run_worker, fir
     assert list(map(processes.status_of, ids)) == ["completed"] * len(ids)
 
 
+@pytest.mark.slow
 def test_a_step_with_one_attempt_is_not_repeated_after_a_kill(processes, run_worker):
     job_id = insert_job(processes.connection, flows.killed)
     run_worker()

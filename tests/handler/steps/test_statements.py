@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from datetime import timedelta
+from unittest.mock import ANY
 
 import pytest
 from django.db import connection
@@ -11,7 +12,7 @@ from django.db import connection
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import cursors, steps
+from django_pgjobs.store import cursors, messages, steps
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import calls, rows
@@ -67,7 +68,7 @@ class TestRecording:
 
         save(job, "step")
         receive(job, "wait")
-        steps.insert_message(connection, job.id, "sent", "1")
+        messages.insert_message(connection, job.id, "sent", "1")
         steps.close_message(connection, job.id, job.fence_token, "closed")
 
         assert select("tenant_id, claim", "pgjobs_steps") == [(7, 4)] * 2
@@ -167,20 +168,21 @@ class TestAwaiting:
         assert read_awaited("job", pending_job().id) == steps.AwaitedState()
         assert not read_awaited("batch", OTHER).is_known
 
-    def test_the_result_of_an_erased_or_deleted_job_or_unknown_successor_is_lost(self):
-        jobs = completed_job(payload={"$erased": True}), cancelled_job(end_reason="superseded")
+    def test_a_deleted_job_or_unknown_successor_is_lost_but_an_erased_job_is_not(self):
+        erased = completed_job(payload={"$erased": True})
 
-        for job_id in (*rows.ids(jobs), OTHER):
-            assert read_awaited("job", job_id).has_lost_results
+        for job_id in (cancelled_job(end_reason="superseded").id, OTHER):
+            assert read_awaited("job", job_id).has_lost_jobs
+        assert not read_awaited("job", erased.id).has_lost_jobs
 
 
 class TestSending:
     def test_a_key_is_a_duplicate_only_within_its_topic(self):
         job = running_job()
 
-        assert steps.insert_message(connection, job.id, "a", "1", "key")
-        assert steps.insert_message(connection, job.id, "b", "1", "key")
-        assert not steps.insert_message(connection, job.id, "a again", "1", "key", topic="a")
+        assert messages.insert_message(connection, job.id, "a", "1", "key")
+        assert messages.insert_message(connection, job.id, "b", "1", "key")
+        assert not messages.insert_message(connection, job.id, "a again", "1", "key", topic="a")
 
     @pytest.mark.parametrize("own", [{"kind": "sleep"}, {"topics": '["a"]'}])
     def test_the_deadline_of_another_job_or_kind_of_wait_refuses_no_message(self, own):
@@ -188,7 +190,7 @@ class TestSending:
         rows.add_step(OTHER, deadline=PAST)
         rows.add_step(job.id, deadline=PAST, **own)
 
-        assert steps.insert_message(connection, job.id, "a", "1")
+        assert messages.insert_message(connection, job.id, "a", "1")
 
     def test_a_full_job_takes_only_the_message_that_it_waits_for(self):
         job = running_job()
@@ -196,32 +198,32 @@ class TestSending:
             cursor.execute(
                 "INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name) "
                 "SELECT %s, 0, now(), false, generate_series(1, %s)",
-                [job.id, steps.MAX_UNREAD],
+                [job.id, messages.MAX_UNREAD],
             )
         rows.add_step(job.id, "read", topics='["a"]', message="1", finished_at=PAST)
         rows.add_step(job.id, "awaited")
         rows.add_step(OTHER, "a")
-        assert steps.insert_message(connection, job.id, "last that fits", "1")
+        assert messages.insert_message(connection, job.id, "last that fits", "1")
 
         with pytest.raises(EnqueueError):
-            steps.insert_message(connection, job.id, "a", "1")
-        assert steps.insert_message(connection, job.id, "awaited", "1")
+            messages.insert_message(connection, job.id, "a", "1")
+        assert messages.insert_message(connection, job.id, "awaited", "1")
 
     def test_only_the_deadline_of_an_unanswered_wait_refuses_its_topic(self):
         job = running_job()
         rows.add_step(job.id, "late", deadline=PAST)
         rows.add_step(job.id, "answered", deadline=PAST, message="answered")
 
-        assert steps.insert_message(connection, job.id, "1", "1", topic="late") is False
-        assert steps.insert_message(connection, job.id, "2", "1", topic="answered") is True
-        assert steps.insert_message(connection, OTHER, "3", "1") is None
+        assert messages.insert_message(connection, job.id, "1", "1", topic="late") is False
+        assert messages.insert_message(connection, job.id, "2", "1", topic="answered") is True
+        assert messages.insert_message(connection, OTHER, "3", "1") is None
 
     def test_messages_are_numbered_within_their_job(self):
         job = running_job()
         rows.add_message(OTHER, position=9)
 
         for name in "abc":
-            steps.insert_message(connection, job.id, name, "1")
+            messages.insert_message(connection, job.id, name, "1")
 
         assert select("position", "pgjobs_messages") == [1, 2, 3, 9]
 
@@ -266,7 +268,8 @@ class TestReceiving:
 
         wait = steps.begin_wait(connection, job.id, job.fence_token, sleep, PAST, is_watched=False)
 
-        assert wait == steps.Wait(timedelta(0), None, None, None)
+        assert wait == steps.Wait(ANY, None, None, PAST, None)
+        assert wait.time_left < timedelta(0)
         assert select("is_new", "pgjobs_messages") == [True, True]
         assert receive(job).unread_for < HOUR
 
@@ -440,11 +443,11 @@ def test_a_resumed_workflow_counts_toward_its_rates_again_only_after_a_failure(
 
 
 def test_a_duplicate_message_is_no_error_when_the_inbox_is_full(monkeypatch):
-    monkeypatch.setattr(steps, "MAX_UNREAD", 1)
+    monkeypatch.setattr(messages, "MAX_UNREAD", 1)
     job = running_job()
     rows.add_message(job.id, "a")
 
-    assert steps.insert_message(connection, job.id, "a", "2") is False
+    assert messages.insert_message(connection, job.id, "a", "2") is False
 
 
 def test_only_the_steps_of_a_dropped_partition_are_deleted():

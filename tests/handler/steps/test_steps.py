@@ -167,8 +167,8 @@ def test_every_attempt_gets_the_same_result(declare):
     assert list(map(repr, seen)) == [repr(value)] * 4
 
 
-@pytest.mark.parametrize(("key", "each"), [(None, 1), ("order 1", 2)])
-def test_a_step_takes_a_second_statement_only_if_its_job_can_be_replaced(declare, key, each):
+@pytest.mark.parametrize(("key", "each"), [(None, 2), ("order 1", 3)])
+def test_a_step_takes_a_third_statement_only_if_its_job_can_be_replaced(declare, key, each):
     statements = []
 
     def note(execute, sql, *args):
@@ -181,7 +181,7 @@ def test_a_step_takes_a_second_statement_only_if_its_job_can_be_replaced(declare
             context.step("a", int)
             context.step("b", int)
 
-    handler.using(idempotency_key=key).enqueue()
+    handler.using(unique_key=key).enqueue()
     run_jobs()
 
     assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 2 * each
@@ -341,10 +341,10 @@ def test_atomic_jobs_and_chunks_cannot_use_steps(declare):
 
 
 def test_a_job_waits_for_a_job_and_for_a_batch(declare):
-    existing = echo.using(idempotency_key="k", delay=60).enqueue("old")
+    existing = echo.using(unique_key="k", delay=60).enqueue("old")
 
     def start_batch():
-        members = [echo.using(idempotency_key="k").prepare(), fail.using(max_attempts=1).prepare()]
+        members = [echo.using(unique_key="k").prepare(), fail.using(max_attempts=1).prepare()]
         return enqueue_batch(members).id
 
     @declare
@@ -353,7 +353,7 @@ def test_a_job_waits_for_a_job_and_for_a_batch(declare):
         ended = context.wait_for_job("one", child)
         assert context.wait_for_job("impatient", existing.id, timeout=0) is None
         batch = context.wait_for_batch("all", context.step("batch", start_batch, atomic=True))
-        return [[one.status, one.result] for one in [ended, *batch]]
+        return [[one.status, one.result if one.has_result else None] for one in [ended, *batch]]
 
     job = handler.enqueue()
     assert outcomes(raise_errors=False) == ["snoozed", "completed", "snoozed", "failed"]

@@ -14,6 +14,7 @@ from django.urls import reverse
 from django_pgjobs import JobContext, Snooze, get_job, operations
 from django_pgjobs.exceptions import JobTimeout, StepError
 from django_pgjobs.models.steps import JobStep, current_waits, unreached_steps
+from django_pgjobs.store.cached_plans import PLAIN_RUNS
 from django_pgjobs.testing import advance, run_jobs
 
 from .suspending import begin_deploy, last_error, run_to_end
@@ -38,13 +39,13 @@ def fail_once(error=ConnectionError):
 
 
 class Billing:
-    """Invoices and charges three customers. The fault strikes once, at the second."""
+    """Invoices and charges customers. The fault strikes once, at the second."""
 
-    def __init__(self, declare, fault):
+    def __init__(self, declare, fault, customers=2):
         self.fault, self.reads_in_step = fault, False
-        self.uninvoiced, self.charged = [1, 2, 3], []
+        self.uninvoiced, self.charged = [1, 2, 3][:customers], []
 
-        @declare
+        @declare(max_attempts=3)
         def bill(context: JobContext):
             read = self.uninvoiced.copy
             options = {"max_attempts": 2} if fault == "step retry" else {}
@@ -82,14 +83,22 @@ class Billing:
 def test_a_step_that_a_replay_misses_makes_the_job_dead(declare, fault):
     billing = Billing(declare, fault)
 
-    assert billing.run() == ("dead", [1, 3], ["charge 2"])
+    assert billing.run() == ("dead", [1], ["charge 2"])
     assert "'charge 2'" in last_error(billing.job)
     assert "skip_unfinished_steps()" in last_error(billing.job)
 
 
 @pytest.mark.parametrize("fault", FAULTS)
+def test_a_replay_does_not_go_on_past_a_step_that_it_misses(declare, fault):
+    billing = Billing(declare, fault, customers=3)
+
+    assert billing.run() == ("dead", [1], [])
+    assert "'invoice 3' before its stored step 'charge 2'" in last_error(billing.job)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
 def test_a_loop_over_rows_that_a_step_has_read_is_complete(declare, fault):
-    billing = Billing(declare, fault)
+    billing = Billing(declare, fault, customers=3)
     billing.reads_in_step = True
 
     assert billing.run() == ("completed", [1, 2, 3], [])
@@ -100,10 +109,10 @@ def test_a_redrive_with_corrected_code_finishes_the_step(declare, fault):
     billing = Billing(declare, fault)
     billing.run()
 
-    billing.uninvoiced, billing.reads_in_step = [1, 2, 3], True
+    billing.uninvoiced = [1, 2, 3]
     operations.redrive(billing.job.id)
 
-    assert billing.run() == ("completed", [1, 3, 2], [])
+    assert billing.run() == ("completed", [1, 2, 3], [])
     assert not JobStep.objects.filter(unreached_at__isnull=False).exists()
 
 
@@ -114,7 +123,7 @@ def test_a_redrive_from_a_step_still_expects_the_unreached_one(declare, step):
 
     operations.redrive_from_step(billing.job.id, step)
 
-    assert billing.run() == ("dead", [1, 3], sorted({step, "charge 2"}))
+    assert billing.run() == ("dead", [1], sorted({step, "charge 2"}))
 
 
 @pytest.mark.parametrize("is_guarded", [True, False])
@@ -234,7 +243,7 @@ class TestHook:
     def test_it_does_not_undo_the_work_of_a_handler_that_has_returned(
         self, onboard, admin_client, has_steps
     ):
-        job = onboard(lambda context: has_steps and context.step("order laptop", int))
+        job = onboard(lambda context: has_steps and context.step("account", int))
 
         assert self.effects == []
         assert "No on_failure hook runs" in last_error(job)
@@ -242,7 +251,7 @@ class TestHook:
         assert ".onboard" in str(overview.context["problems"])
 
     def test_it_runs_after_a_failure_that_leaves_a_step_unreached(self, onboard):
-        onboard(lambda context: context.step("order laptop", lambda: 1 / 0))
+        onboard(lambda context: 1 / 0)
 
         assert self.effects == ["closed"]
 
@@ -307,16 +316,17 @@ class TestCorrectPrograms:
 
         assert (job.status, unsent, unreached()) == ("completed", [], [])
 
-    def test_polling_in_the_first_step_stores_nothing(self, declare):
+    def test_polling_in_the_first_step_ends_early_on_purpose(self, declare):
         @declare
         def poll(context: JobContext):
-            if context.claims == 1:
-                context.step("poll", fail_once(Snooze(1)))
+            if context.claims > 1:
+                return context.skip_unfinished_steps()
+            return context.step("poll", fail_once(Snooze(1)))
 
         job = poll.enqueue()
         run_to_end()
 
-        assert (job.status, JobStep.objects.count()) == ("completed", 0)
+        assert job.status == "completed"
 
     def test_a_fallback_that_a_timeout_has_prevented(self, declare):
         def call(context):
@@ -374,6 +384,64 @@ class TestCorrectPrograms:
         assert (job.status, unreached()) == ("completed", [])
 
 
+class TestStart:
+    @pytest.mark.parametrize("atomic", [False, True])
+    def test_a_step_is_stored_before_its_function_runs(self, declare, atomic):
+        """So a replay must come back to it after a crash."""
+
+        def list_open():
+            return list(JobStep.objects.filter(result=None).values_list("name", flat=True))
+
+        @declare
+        def bill(context: JobContext):
+            return [context.step(name, list_open, atomic=atomic) for name in ("first", "second")]
+
+        job = bill.enqueue()
+        run_jobs()
+
+        assert job.result == [["first"], ["second"]]
+
+    @pytest.mark.parametrize("steps", [1, PLAIN_RUNS + 2], ids=["statement", "cached plan"])
+    def test_only_the_start_of_an_ordinary_step_skips_the_flush(self, tables, declare, steps):
+        @declare
+        def flow(context: JobContext):
+            for number in range(steps):
+                context.step(f"plain {number}", int)
+            context.step("atomic", int, atomic=True)
+            context.step("once", int, max_attempts=1)
+            with connection.cursor() as cursor:
+                cursor.execute("SHOW synchronous_commit")
+                return cursor.fetchone()[0]
+
+        job = flow.enqueue()
+        with connection.cursor() as cursor:
+            cursor.execute(NOTE_COMMITS)
+            try:
+                run_jobs()
+                cursor.execute("SELECT DISTINCT * FROM commits")
+                commits = {(name, is_start): mode for name, is_start, mode in cursor}
+            finally:
+                cursor.execute("DROP TABLE commits; DROP FUNCTION note_commit CASCADE; RESET ALL")
+
+        skipped = {key for key, mode in commits.items() if mode == "off"}
+        assert skipped == {(name, True) for name in job.steps() if name != "once"}
+        assert (commits["once", True], job.result) == ("on", "local")
+
+
+NOTE_COMMITS = """
+SET synchronous_commit = local;
+CREATE TABLE commits (name text, is_start boolean, mode text);
+CREATE FUNCTION note_commit() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO commits
+    VALUES (NEW.name, NEW.result IS NULL, current_setting('synchronous_commit'));
+    RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER note_commit AFTER INSERT OR UPDATE ON pgjobs_steps INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION note_commit()
+"""
+
+
 def without_database(get_result):
     def refuse(*args):
         pytest.fail("The job's success waits for the database.")
@@ -402,7 +470,7 @@ def test_a_retry_without_steps_needs_no_database_to_succeed(declare, settings, e
     assert (job.status, uploads) == ("completed", [2])
 
 
-def test_an_ordinary_step_costs_one_statement(declare):
+def test_an_ordinary_step_costs_a_statement_at_its_start_and_one_at_its_end(declare):
     @declare
     def flow(context: JobContext):
         context.step("a", int)
@@ -415,4 +483,5 @@ def test_an_ordinary_step_costs_one_statement(declare):
 
     # The call of a cached plan doesn't name the table.
     sent = [query["sql"] for query in queries]
-    assert sum("pgjobs_steps" in sql or "pgjobs_plan_save_step" in sql for sql in sent) == 3
+    # Two for each step, and one that looks for unread messages at the end.
+    assert sum("pgjobs_steps" in sql or "_step_" in sql for sql in sent) == 7

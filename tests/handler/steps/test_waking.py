@@ -73,7 +73,7 @@ def test_a_locked_waiter_is_resumed_once_it_is_free(wait_for, watch, connect):
 
 
 def test_a_batch_is_over_after_its_members_and_outsiders(wait_for, watch):
-    unique = later.using(idempotency_key="k")
+    unique = later.using(unique_key="k")
     outsider = unique.enqueue()
     batch = enqueue_batch([later.prepare(), unique.prepare()])
     job = wait_for("batch", batch)

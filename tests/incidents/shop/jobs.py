@@ -54,7 +54,8 @@ def send_invoices() -> None:
         invoice.save()
 
 
-@job
+# Its replay takes another path, which is retried for hours with the default attempts.
+@job(max_attempts=3)
 def bill_customers(context: JobContext) -> None:
     for bill in Bill.objects.filter(is_invoiced=False).order_by("pk"):
 
@@ -125,6 +126,11 @@ def fetch_rates() -> None:
 @job
 def release_order() -> None:
     undo("payment")
+
+
+@job(max_attempts=1)
+def charge_without_hook() -> None:
+    do("payment")
 
 
 @job(max_attempts=1, on_failure=release_order)

@@ -45,7 +45,7 @@ def test_arguments_are_read_by_their_annotations(arguments):
 
 
 def test_options_are_applied_and_the_log_has_no_arguments():
-    flags = "--tenant 7 --queue mail --priority -2 --at 2h --tag a,b --idempotency-key k"
+    flags = "--tenant 7 --queue mail --priority -2 --at 2h --tag a,b --unique-key k"
 
     first, second = (
         enqueue("invoice", "order=88412", *flags.split(), reason="Lost.") for _ in range(2)

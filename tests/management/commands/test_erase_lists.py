@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+from datetime import date
 
 import pytest
 from django.core.mail import EmailMessage
@@ -184,3 +185,23 @@ def test_a_line_that_cannot_be_checked_cancels_nothing(connection, erase_list):
         connection.execute("ALTER TABLE cron_schedules RENAME hidden TO id")
 
     assert ActiveJob.objects.count() == 2
+
+
+def test_a_name_and_an_id_are_two_values_even_with_a_space(erase_list):
+    collect.enqueue(name="Roe, Bob")
+
+    with pytest.raises(CommandError, match="several values"):
+        erase_list("Ann Lee, 1042")
+    assert erase_list("Roe, Bob") == 1
+
+
+def test_an_argument_that_its_parameter_refuses_is_not_taken_for_text(db, declare):
+    @declare
+    def greet(born: date): ...
+
+    greet.enqueue(date(1990, 4, 3))
+
+    with pytest.raises(CommandError, match=r"born.*03/04/1990"):
+        answer("pgjobs_erase", "--argument=born=03/04/1990")
+    assert answer("pgjobs_erase", "--argument=born=1990-03-04")["jobs"] == 0
+    assert answer("pgjobs_erase", "--argument=born=1990-04-03")["jobs"] == 1

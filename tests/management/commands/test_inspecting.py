@@ -39,7 +39,7 @@ def test_jobs_of_both_tables_are_listed_newest_first():
     assert ids("--status", "dead") == ids("--queue", "mail") == ids("--tenant", 7) == [dead.id]
     assert ids("--job", "shop.old", "--status", "pending") == [pending.id]
     titles, line = run("pgjobs_list", "--status", "dead").splitlines()
-    assert titles.split() == ["ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR"]
+    assert titles.split() == ["ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "WAIT", "ERROR"]
     assert re.fullmatch(rf"{dead.id} +dead +finished \S+ \S+ +mail +7 +{dead.job_name} .*", line)
 
 

@@ -110,6 +110,7 @@ CASES = {
     Kind.STALLED_BATCH: (None, lambda site: rows.snoozing(times=1, batch_id=rows.old_batch().pk)),
     Kind.DEADLOCK: (None, deadlock),
     Kind.MISNAMED_MESSAGE: (None, misnamed),
+    Kind.UNREAD_MESSAGE: (None, lambda site: rows.add_message(factories.dead_job(), "paid")),
     Kind.SKIPPED_SCHEDULE: (None, skipped),
 }
 

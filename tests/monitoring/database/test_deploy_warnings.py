@@ -103,7 +103,7 @@ class TestANewTenantBy:
         for part in ("shop.bill", "tenant_by", f"#{old.id} ", key):
             assert part in warning
 
-    @pytest.mark.parametrize("using", [{"idempotency_key": "a"}, {"group": "a"}])
+    @pytest.mark.parametrize("using", [{"unique_key": "a"}, {"group": "a"}])
     @pytest.mark.parametrize("tenant", [0, 3])
     def test_so_is_one_with_the_callers_key_or_tenant(self, deploy, migrate, using, tenant):
         old = deploy().using(tenant=tenant, **using).enqueue(ACME, 1)

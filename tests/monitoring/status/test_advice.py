@@ -374,6 +374,13 @@ def a_misnamed_message(site, request):
     rows.add_message(job, "aproved")
 
 
+@case(Kind.UNREAD_MESSAGE, "A retry receives", nearest="a_misnamed_message")
+def a_dead_job_with_a_message(site, request):
+    job = factories.dead_job(completed_at=ago(48 * HOUR))
+    rows.add_message(job, "paid")
+    site.execute("UPDATE pgjobs_messages SET is_sent_to_dead = true, sent_at = now()")
+
+
 # Schedules
 
 

@@ -42,7 +42,7 @@ def test_the_advice_on_a_renamed_argument_fixes_it_afterward(site, declare, admi
     new = renamed.enqueue(order_id=2, cents=500)
     (problem,) = problems_of(site)
     for text in (problem.detail, caplog.text, " ".join(diagnose(old.pk).reasons)):
-        assert ("upcast" in text, "Deploy" in text, "newer code" in text) == (True, False, False)
+        assert ("upcast" in text, "Deploy" in text, "other code" in text) == (True, False, False)
     assert fix_of(admin_client)[0].label == "View jobs"
 
     registry.remove(renamed.definition)

@@ -215,7 +215,7 @@ def test_running_a_job_again_is_logged_as_a_stop_and_a_redrive(db):
 
 def test_the_entry_of_an_enqueue_says_if_it_was_a_duplicate(db):
     for _ in range(2):
-        enqueueing.enqueue_job(None, noop, {}, idempotency_key="k")
+        enqueueing.enqueue_job(None, noop, {}, unique_key="k")
 
     assert [row.details["created"] for row in AuditEntry.objects.order_by("id")] == [True, False]
 

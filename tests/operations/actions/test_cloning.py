@@ -38,7 +38,7 @@ def test_a_clone_has_the_options_of_the_original_but_not_its_key_or_expiry(is_fi
     kept = noop.using(
         tenant=7, queue="mail", priority=5, group="a", tags=["b"], meta={"fee": Decimal("1.5")}
     )
-    job = kept.using(idempotency_key="c", expires="1d").enqueue()
+    job = kept.using(unique_key="c", expires="1d").enqueue()
     meta = row_of(job).meta
     if is_finished:
         job.cancel()

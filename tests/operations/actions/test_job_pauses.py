@@ -7,9 +7,12 @@ from datetime import timedelta
 
 import pytest
 from django.contrib.auth.models import User
+from django.core.management.sql import emit_post_migrate_signal
+from django.db import connections
 from django.utils import timezone
 
 from django_pgjobs import Limit, enqueue_many, operations
+from django_pgjobs.definitions.declarations import list_declarations
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
@@ -18,6 +21,7 @@ from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.monitoring.diagnosis import diagnose_row
 from django_pgjobs.monitoring.status.job_problems import renamed_job_advice
 from django_pgjobs.operations.actions.erasure import Person, erase
+from django_pgjobs.store.enqueue import store_declarations
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.acceptance.jobs import in_chunks, quick, quick_pair
@@ -79,6 +83,39 @@ def test_resuming_ends_a_pause_from_before_a_rename_and_no_other(declare):
 
     assert operations.resume_job(new)
     assert JobPause.objects.get().job_name == "other"
+
+
+@pytest.mark.parametrize("is_migrated", [True, False])
+def test_a_renamed_job_stays_paused_until_it_is_resumed(declare, tables, is_migrated):
+    # As after a rollback, the database has seen the new name before.
+    store_declarations(
+        connections["default"],
+        list_declarations([JobDefinition(name="new", function=noop.definition.function)]),
+    )
+    operations.pause_job("old")
+
+    @declare(name="new", former_names=["old"])
+    def new(): ...
+
+    if is_migrated:
+        emit_post_migrate_signal(verbosity=0, interactive=False, db="default")
+        assert JobPause.objects.get().job_names == ["old", "new"]
+    new.enqueue()
+
+    assert run_jobs() == []
+    assert operations.resume_job(new)
+    assert len(run_jobs()) == 1
+
+
+def test_a_later_pause_of_the_former_name_leaves_the_new_one_running(declare):
+    @declare(name="new", former_names=["old"])
+    def new(): ...
+
+    operations.pause_job("old")
+    factories.pending_job(job_name="old", payload={})
+    handle = new.enqueue()
+
+    assert [run.job.id for run in run_jobs()] == [handle.id]
 
 
 def test_a_probe_of_a_breaker_is_paused_too(connection):

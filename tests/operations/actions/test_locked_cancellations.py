@@ -121,10 +121,10 @@ class TestALastingLock:
         assert operations.cancel(job, user=outsider).skipped == [job.pk]
 
     def test_the_callers_own_lock_is_no_obstacle(self, db):
-        job = noop.using(idempotency_key="key").enqueue()
+        job = noop.using(unique_key="key").enqueue()
 
         with transaction.atomic():
-            noop.using(idempotency_key="key", replace=True).enqueue()
+            noop.using(unique_key="key", replace=True).enqueue()
             assert job.cancel()
 
     def test_a_running_atomic_job_is_skipped(self, lock, declare):

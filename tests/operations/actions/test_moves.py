@@ -193,7 +193,7 @@ def test_a_job_gets_the_unique_key_of_its_new_name(declare):
     new = declare(name="new", unique_by="a")(second)
     holder = new.enqueue(1, 0)
     taken, free, twin = old.enqueue(1, 1), old.enqueue(2, 2), old.enqueue(2, 3)
-    explicit = old.using(idempotency_key="mine").enqueue(1, 4)
+    explicit = old.using(unique_key="mine").enqueue(1, 4)
 
     done = operations.move([taken, free, twin, explicit], job=new)
 
@@ -205,7 +205,7 @@ def test_a_job_gets_the_unique_key_of_its_new_name(declare):
 
 def test_a_key_that_an_open_transaction_holds_refuses_only_its_job(connect, monkeypatch):
     monkeypatch.setattr(redrives, "_LOCK_TIMEOUT", "20ms")
-    held, free = (noop.using(idempotency_key=key).enqueue().id for key in "ab")
+    held, free = (noop.using(unique_key=key).enqueue().id for key in "ab")
     other = connect(autocommit=False)
     other.execute("SELECT pgjobs_enqueue('tests.echo', idempotency_key => 'a')")
 

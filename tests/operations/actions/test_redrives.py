@@ -134,7 +134,7 @@ class TestKeys:
         def new() -> None: ...
 
         job = factories.cancelled_job(job_name="old", idempotency_key="k")
-        new.using(idempotency_key="k").enqueue()
+        new.using(unique_key="k").enqueue()
 
         assert operations.redrive(job).conflicting == [job.id]
 
@@ -214,11 +214,11 @@ class TestUnmetConditions:
     @pytest.mark.parametrize("has_finished", [False, True])
     def test_a_dependent_whose_key_is_taken_is_reported(self, worker, has_finished):
         first = noop.enqueue()
-        second = noop.using(after=first, idempotency_key="k").enqueue()
+        second = noop.using(after=first, unique_key="k").enqueue()
         third = noop.using(after=second).enqueue()
         other = noop.using(after=first).enqueue()
         die(worker, *worker.begin())
-        holder = noop.using(idempotency_key="k", delay=HOUR).enqueue()
+        holder = noop.using(unique_key="k", delay=HOUR).enqueue()
 
         done = operations.redrive(first)
 

@@ -413,7 +413,8 @@ def test_a_request_needs_the_permission_of_its_action():
     for name in bulk.KINDS:
         with pytest.raises(PermissionRequired) as refused:
             bulk.ask(user, name, UnfinishedFilter(), total=1)
-        assert refused.value.permission == f"django_pgjobs.{name}_job"
+        verb = "reschedule" if name == "replay" else name
+        assert refused.value.permission == f"django_pgjobs.{verb}_job"
 
 
 def test_a_read_only_connection_is_replaced_after_a_failover(connection):

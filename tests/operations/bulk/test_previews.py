@@ -76,7 +76,7 @@ def erased():
 
 def chain():
     parent = notify.enqueue(1)
-    child = noop.using(after=parent, idempotency_key="child").enqueue()
+    child = noop.using(after=parent, unique_key="child").enqueue()
     noop.using(after=child).enqueue()
     cancelled(parent)
     run_jobs()
@@ -89,7 +89,7 @@ def chain_with_a_held_parent():
 
 def chain_with_a_held_child():
     chain()
-    noop.using(idempotency_key="child").enqueue()
+    noop.using(unique_key="child").enqueue()
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import pytest
 from django_pgjobs.models import ActiveJob, BulkAct
 from django_pgjobs.operations import UnsuccessfulFilter
 from django_pgjobs.operations.bulk import requests, work_on
+from django_pgjobs.operations.filters import RedriveFilter
 from tests import factories
 
 
@@ -25,5 +26,5 @@ def test_a_redrive_selects_by_its_filter(db, has_list):
 
     work_on(action.pk)
 
-    assert requests.requested_filter(BulkAct.objects.get()) == wanted
+    assert requests.requested_filter(BulkAct.objects.get()) == RedriveFilter.like(wanted)
     assert ActiveJob.objects.get().pk == down.pk

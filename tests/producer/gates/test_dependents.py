@@ -60,7 +60,7 @@ def test_the_jobs_behind_an_unneeded_fallback_are_unneeded_too(db):
 
 def test_cancelling_a_superseded_job_unblocks_its_group(cancellations):
     old = blocked_job("key superseded", meta={"former_key": "k"}, group_key="g")
-    new = noop.using(idempotency_key="k", group="g").enqueue()
+    new = noop.using(unique_key="k", group="g").enqueue()
     ActiveJob.objects.filter(pk=new.id).update(status="blocked", held_by="group 0/g")
 
     assert unblock_at_gates(connection, {"key superseded": 0}).queues == Counter(default=1)
@@ -97,7 +97,7 @@ def test_one_missing_parent_rejects_a_bulk_insert(db):
 
 def test_a_bulk_insert_joins_several_batches_or_none(db):
     first, second = (enqueue_batch([noop.prepare()]) for _ in range(2))
-    keyed = noop.using(idempotency_key="k")
+    keyed = noop.using(unique_key="k")
     jobs = [keyed.prepare(), *(noop.using(batch=one).prepare() for one in (first, second, first))]
 
     enqueue_many(jobs)

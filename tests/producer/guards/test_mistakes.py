@@ -48,7 +48,7 @@ def test_an_argument_that_the_handler_takes_is_not_called_an_option(declare):
         (lambda: enqueue(noop.name), "sync_to_async(enqueue)"),
         (lambda: enqueue_many([noop.prepare()]), "sync_to_async(enqueue_many)"),
         (lambda: enqueue_batch([]), "sync_to_async(enqueue_batch)"),
-        (noop.using(idempotency_key="k").find, "afind"),
+        (noop.using(unique_key="k").find, "afind"),
         (lambda: get_job(1), "aget_job"),
         (lambda: handle.status, "arefresh"),
         (lambda: handle.wait(1), "async_wait"),
@@ -87,7 +87,7 @@ def test_a_job_that_absorbs_its_own_next_run_warns(db, declare, caplog, *, perio
     [
         ({"replace": True}, 1),
         ({"replace": True, "if_started": "skip"}, 0),
-        ({"idempotency_key": "k"}, 1),
+        ({"unique_key": "k"}, 1),
     ],
 )
 def test_an_enqueue_that_does_what_it_asks_for_does_not_warn(db, declare, caplog, options, left):

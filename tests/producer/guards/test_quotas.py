@@ -112,7 +112,7 @@ class TestPerMinute:
         assert refused.value.retry_after is None
 
     def test_a_correction_does_not_exempt_the_other_jobs_of_its_call(self, db):
-        first, second = (noop.using(idempotency_key=key) for key in "ab")
+        first, second = (noop.using(unique_key=key) for key in "ab")
         enqueue_many([first.prepare(), second.prepare()])
         Quota.objects.create(max_enqueue_per_minute=0)
 

@@ -20,7 +20,7 @@ OPTIONS = {
     "throws": "discard_on=",
     "depends_on": "after=",
     "hook": "after_ended=",
-    "job_id": "idempotency_key=",
+    "job_id": "unique_key=",
     "ttl": "expires=",
     "result_ttl": "HISTORY_RETENTION",
 }

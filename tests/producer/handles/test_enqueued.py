@@ -121,7 +121,7 @@ def test_a_job_can_be_looked_up_by_id():
 
 @pytest.mark.django_db
 def test_a_duplicate_returns_a_handle_to_the_existing_job():
-    keyed = jobs.echo.using(idempotency_key="one")
+    keyed = jobs.echo.using(unique_key="one")
     first, second = keyed.enqueue(1), keyed.enqueue(2)
 
     run_jobs()

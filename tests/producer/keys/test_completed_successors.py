@@ -150,10 +150,10 @@ class TestWithAnotherParent:
         return noop.using(delay="1 hour").enqueue()
 
     def restart(self, export, parent):
-        old = export.using(idempotency_key="k", tags=["old"]).enqueue("old")
+        old = export.using(unique_key="k", tags=["old"]).enqueue("old")
         with running():
             old.cancel()
-            new = export.using(idempotency_key="k", after=parent).enqueue("new")
+            new = export.using(unique_key="k", after=parent).enqueue("new")
         run_jobs()
         assert get_job(new.id).status == "blocked"
         return old, new

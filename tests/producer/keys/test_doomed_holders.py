@@ -29,14 +29,14 @@ def charge(declare, done):
     return charge
 
 
-@pytest.fixture(params=["idempotency_key", "unique_for"])
+@pytest.fixture(params=["unique_key", "unique_for"])
 def ship(request, declare, done):
     def ship():
         done.append("shipped")
 
     if request.param == "unique_for":
         return declare(name="ship", unique_by=[], unique_for="1 day")(ship)
-    return declare(name="ship")(ship).using(idempotency_key="order")
+    return declare(name="ship")(ship).using(unique_key="order")
 
 
 @pytest.mark.parametrize("stops", [True, False])
@@ -105,7 +105,7 @@ def test_the_old_job_is_not_needed_if_its_parent_is_then_redriven(ship, done):
     assert CompletedJob.objects.get(pk=old.id).end_reason == "unneeded"
 
 
-@pytest.mark.parametrize("key", [{}, {"idempotency_key": "order"}], ids=str)
+@pytest.mark.parametrize("key", [{}, {"unique_key": "order"}], ids=str)
 @pytest.mark.parametrize(
     ("is_doomed", "if_missing", "outcome"),
     [(True, None, "created"), (True, "skip", "replaced"), (False, None, "replaced")],
@@ -220,6 +220,24 @@ def test_a_doomed_job_of_the_same_call_is_no_duplicate_either(ship, done, is_doo
     assert [job.created for job in jobs] == [True, is_doomed, False]
     assert jobs[1].id == jobs[2].id
     assert done == ["shipped"]
+
+
+@pytest.mark.parametrize("is_doomed", [True, False])
+def test_a_doomed_member_is_no_duplicate_of_its_batchs_callback(declare, done, is_doomed):
+    @declare(unique_by=[], unique_for="1 day")
+    def report(role: str):
+        done.append(role)
+
+    parent = noop.enqueue()
+    if is_doomed:
+        parent.cancel()
+
+    enqueue_batch(
+        [report.using(after=parent).prepare("member")], always=report.prepare("callback")
+    )
+    run_jobs()
+
+    assert done == ["callback" if is_doomed else "member"]
 
 
 def test_a_call_restarts_a_job_although_its_first_duplicate_waits_for_that_job(declare, done):

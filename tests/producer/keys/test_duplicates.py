@@ -18,7 +18,7 @@ SKIP, CORRECT = {"if_started": "skip"}, {"if_missing": "skip"}
 
 
 def request(options):
-    return noop.using(idempotency_key="k", replace=True, **options).prepare().row
+    return noop.using(unique_key="k", replace=True, **options).prepare().row
 
 
 def duplicates(states, **fields):

@@ -56,7 +56,7 @@ def before_first(name, act):
 def test_higher_keys_are_released_before_a_lower_one_is_awaited(connect, background, replace):
     """Key 1 is freed and taken by another transaction, which then waits for key 2."""
     observer, other = connect(), connect()
-    noop.using(idempotency_key="1").enqueue()
+    noop.using(unique_key="1").enqueue()
     futures = []
 
     def take_both():
@@ -70,9 +70,7 @@ def test_higher_keys_are_released_before_a_lower_one_is_awaited(connect, backgro
         wait_until_blocked(observer, other)
 
     with after_first("enqueue_jobs", cross):
-        jobs = enqueue_many(
-            noop.using(idempotency_key=key, replace=replace).prepare() for key in "321"
-        )
+        jobs = enqueue_many(noop.using(unique_key=key, replace=replace).prepare() for key in "321")
 
     futures[0].result(TIMEOUT)
     ids = dict(ActiveJob.objects.values_list("idempotency_key", "id"))
@@ -80,15 +78,13 @@ def test_higher_keys_are_released_before_a_lower_one_is_awaited(connect, backgro
 
 
 def test_jobs_keep_the_given_order_when_their_keys_are_split(connection):
-    noop.using(idempotency_key="b").enqueue()
+    noop.using(unique_key="b").enqueue()
 
     def finish():
         calls.complete(connection, *calls.claim_jobs(connection).jobs)
 
     with after_first("enqueue_jobs", finish):
-        jobs = enqueue_many(
-            noop.using(idempotency_key=key).prepare() for key in ["c", None, "b", "a"]
-        )
+        jobs = enqueue_many(noop.using(unique_key=key).prepare() for key in ["c", None, "b", "a"])
 
     assert [job.created for job in jobs] == [True] * 4
     assert [job.id for job in calls.claim_jobs(connection).jobs] == [job.id for job in jobs]
@@ -125,7 +121,7 @@ def test_a_throttled_key_that_was_released_is_taken_in_order(connect, background
 
 def test_a_replace_that_saw_the_holder_finish_and_one_that_did_not(connection, background):
     """Both are about to insert. Neither may have the record of the latest job yet."""
-    request = noop.using(idempotency_key="k", replace=True)
+    request = noop.using(unique_key="k", replace=True)
     request.enqueue()
     (holder,) = calls.claim_jobs(connection).jobs
     ActiveJob.objects.update(locked_at=F("locked_at") - STARTS_WITHIN)
@@ -163,7 +159,7 @@ def test_a_replace_that_saw_the_holder_finish_and_one_that_did_not(connection, b
 
 def test_higher_keys_are_released_if_the_record_of_a_lower_one_is_locked(connect, background):
     observer, other = connect(), connect()
-    prepared = [noop.using(idempotency_key=key, replace=True).prepare() for key in "12"]
+    prepared = [noop.using(unique_key=key, replace=True).prepare() for key in "12"]
     futures = []
 
     def take_both():
@@ -187,7 +183,7 @@ def test_higher_keys_are_released_if_the_record_of_a_lower_one_is_locked(connect
 def test_replacing_many_jobs_keeps_the_callers_lock_timeout(db):
     with django_connection.cursor() as cursor:
         cursor.execute("SET LOCAL lock_timeout = '7s'")
-        enqueue_many(noop.using(idempotency_key=key, replace=True).prepare() for key in "12")
+        enqueue_many(noop.using(unique_key=key, replace=True).prepare() for key in "12")
 
         assert cursor.execute("SHOW lock_timeout").fetchone() == ("7s",)
 
@@ -213,7 +209,7 @@ def cross(connection, background):
 
 
 def test_records_are_locked_in_the_order_of_their_keys_and_not_of_their_hashes(cross):
-    jobs = [noop.using(idempotency_key=key, replace=True).prepare() for key in "123456"]
+    jobs = [noop.using(unique_key=key, replace=True).prepare() for key in "123456"]
     assert min(jobs, key=lambda job: key_gate(job.row)) is not jobs[0]
 
     cross(
@@ -226,7 +222,7 @@ def test_records_are_locked_in_the_order_of_their_keys_and_not_of_their_hashes(c
 
 
 def test_a_free_key_is_not_held_while_its_record_is_awaited(connection, cross):
-    request = noop.using(idempotency_key="k", replace=True)
+    request = noop.using(unique_key="k", replace=True)
     request.enqueue()
     running = start(connection)
 
@@ -274,7 +270,7 @@ def test_nothing_is_held_while_a_snapshot_waits_for_a_job_with_parents(cross, de
 
 def test_the_commit_hook_releases_its_job_to_wait_for_the_key(connect, background):
     observer, other = connect(), connect(autocommit=False)
-    request = noop.using(idempotency_key="k", replace=True)
+    request = noop.using(unique_key="k", replace=True)
     request.enqueue()
     running, waiting = start(observer), django_connection.connection
 
@@ -294,7 +290,7 @@ def test_the_commit_hook_releases_its_job_to_wait_for_the_key(connect, backgroun
 
 
 def test_a_resubmitted_batch_does_not_wait_for_a_replace_of_its_callback(connection):
-    member, callback = (noop.using(idempotency_key=key).prepare() for key in "21")
+    member, callback = (noop.using(unique_key=key).prepare() for key in "21")
     enqueue_batch([member], always=callback)
 
     with connection.transaction(), transaction.atomic():
@@ -306,7 +302,7 @@ def test_a_resubmitted_batch_does_not_wait_for_a_replace_of_its_callback(connect
 
 
 def test_a_locked_record_is_awaited_for_the_callers_lock_timeout(connection):
-    job = noop.using(idempotency_key="k", replace=True).prepare()
+    job = noop.using(unique_key="k", replace=True).prepare()
 
     with connection.transaction(), transaction.atomic():
         keep_latest(connection, [job.row], [0])
@@ -321,8 +317,8 @@ def test_jobs_keep_their_times_when_a_call_is_split(db, monkeypatch):
 
     enqueue_many(
         [
-            noop.using(idempotency_key="b", delay="2d").prepare(),
-            noop.using(idempotency_key="a", at=tomorrow).prepare(),
+            noop.using(unique_key="b", delay="2d").prepare(),
+            noop.using(unique_key="a", at=tomorrow).prepare(),
         ]
     )
 

@@ -175,15 +175,15 @@ class TestDebounce:
         assert ActiveJob.objects.get(pk=child.id).held_by == f"job {parent.id}"
 
     def test_an_explicit_key_cannot_be_combined_with_dependencies(self, db, index):
-        with pytest.raises(InvalidOption, match=r"idempotency_key.*after"):
-            index.using(after=noop.enqueue(), idempotency_key="k").enqueue(7)
+        with pytest.raises(InvalidOption, match=r"unique_key.*after"):
+            index.using(after=noop.enqueue(), unique_key="k").enqueue(7)
 
     def test_unique_for_can_and_then_applies_to_that_key(self, db, declare):
         @declare(unique_for=60 * MINUTE)
         def pay() -> None: ...
 
         approval = noop.using(delay=MINUTE).enqueue()
-        approved = pay.using(after=approval, idempotency_key="march")
+        approved = pay.using(after=approval, unique_key="march")
         first = approved.enqueue()
 
         assert run_jobs() == []
@@ -277,7 +277,7 @@ class TestReplace:
         assert (third.id, third.outcome) == (first.id, "found")
 
     def test_an_explicit_key_is_sufficient(self, db):
-        jobs = [noop.using(idempotency_key="k", replace=True).enqueue() for _ in range(2)]
+        jobs = [noop.using(unique_key="k", replace=True).enqueue() for _ in range(2)]
 
         assert [job.created for job in jobs] == [True, False]
 
@@ -412,7 +412,7 @@ def test_a_replaced_job_keeps_its_group_position_and_expiry(db, remind):
 
 
 def test_a_bulk_insert_keeps_the_keys_of_tenants_and_jobs_apart(db, remind):
-    options = {"idempotency_key": "k", "replace": True}
+    options = {"unique_key": "k", "replace": True}
 
     jobs = enqueue_many(
         [
@@ -432,9 +432,7 @@ def test_a_bulk_insert_supersedes_the_started_job_of_each_key(
         for key in keys:
             create(idempotency_key=key)
         with django_capture_on_commit_callbacks(execute=True):
-            jobs = enqueue_many(
-                noop.using(idempotency_key=key, replace=True).prepare() for key in keys
-            )
+            jobs = enqueue_many(noop.using(unique_key=key, replace=True).prepare() for key in keys)
         assert [job.outcome for job in jobs] == ["added"] * 2
 
     assert select("meta ->> 'former_key'", "jobs_active", "started_at IS NOT NULL") == list("abcd")
@@ -443,7 +441,7 @@ def test_a_bulk_insert_supersedes_the_started_job_of_each_key(
 
 def test_a_correction_can_raise_for_a_started_job(db):
     running_job(idempotency_key="k")
-    request = noop.using(idempotency_key="k", replace=True, if_missing="skip", if_started="raise")
+    request = noop.using(unique_key="k", replace=True, if_missing="skip", if_started="raise")
 
     with pytest.raises(JobAlreadyStarted):
         request.enqueue()

@@ -79,9 +79,9 @@ class TestReplace:
     @pytest.mark.parametrize("key", [None, "salary 7"])
     def test_a_job_keeps_waiting_for_its_approval(self, db, pay, key):
         approval = noop.using(delay=DAY).enqueue()
-        first = pay.using(after=approval, idempotency_key=key).enqueue(7, 3000)
+        first = pay.using(after=approval, unique_key=key).enqueue(7, 3000)
 
-        second = pay.using(replace=True, idempotency_key=key).enqueue(7, 3100)
+        second = pay.using(replace=True, unique_key=key).enqueue(7, 3100)
 
         assert (second.id, run_jobs()) == (first.id, [])
         advance(DAY)

@@ -485,7 +485,7 @@ class TestCancellation:
         @unique
         def poll(context: JobContext):
             Context().run(get_job(context.id).cancel)
-            poll.using(delay="1d", idempotency_key="other").enqueue()
+            poll.using(delay="1d", unique_key="other").enqueue()
 
         poll.using(delay=0).enqueue()
         run_jobs()

@@ -160,10 +160,10 @@ def test_an_explicit_redrive_still_works(charge, ship, done, admin_client, in_ad
 def test_a_keyed_dependent_runs_once_if_its_cancelled_parent_is_then_replaced(charge, ship, done):
     """The replace saves the old dependent from its parent, but it has given up its key."""
     old = charge.enqueue()
-    ship.using(after=old, idempotency_key="order").enqueue()
+    ship.using(after=old, unique_key="order").enqueue()
     with running():
         old.cancel()
-        ship.using(after=charge.enqueue(), idempotency_key="order").enqueue()
+        ship.using(after=charge.enqueue(), unique_key="order").enqueue()
         charge.using(replace=True).enqueue()
     run_jobs()
 

@@ -123,10 +123,10 @@ def test_a_fallback_does_not_wait_for_the_hook(export):
 def test_a_fallback_of_a_deleted_job_is_not_taken_for_its_hook(export, done):
     parent = noop.using(queue="later").enqueue()
     operations.pause("later")
-    old = export.using(idempotency_key="k").enqueue("old")
+    old = export.using(unique_key="k").enqueue("old")
     with running():
         old.cancel()
-        new = export.using(idempotency_key="k", after=parent).enqueue("new")
+        new = export.using(unique_key="k", after=parent).enqueue("new")
         noop.using(after_failed=old, after=new).enqueue()
     assert operations.purge(old).purged
     operations.resume("later")

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
 KEYS = {
     "debounce": ({"unique_by": "pk", "debounce": 5}, {}),
     "replace": ({"unique_by": "pk"}, {"replace": True, "delay": 5}),
-    "explicit key": ({}, {"replace": True, "idempotency_key": "one"}),
+    "explicit key": ({}, {"replace": True, "unique_key": "one"}),
     "unique": ({"unique_by": "pk"}, {}),
 }
 
@@ -170,7 +170,7 @@ def test_a_hook_can_enqueue_a_run_that_waits_for_another_job(declare, on_save):
     def index() -> None:
         Group.objects.create(name="edited")
 
-    request = index.using(idempotency_key="k")
+    request = index.using(unique_key="k")
     approval = noop.using(delay="1 day").enqueue()
     on_save(lambda pk: transaction.on_commit(request.using(after=approval).enqueue))
     request.enqueue()

@@ -174,7 +174,7 @@ class TestTimes:
 
         assert drain() == 3
 
-    @pytest.mark.parametrize("options", [{"at": DUE}, {"idempotency_key": "a"}])
+    @pytest.mark.parametrize("options", [{"at": DUE}, {"unique_key": "a"}])
     def test_other_jobs_store_no_time(self, declare, options):
         @declare
         def send():
@@ -300,7 +300,7 @@ def test_only_a_job_with_a_key_walks_its_stack(declare, monkeypatch, key, walks)
     async def export():
         await sync_to_async(transaction.on_commit)(dict)
 
-    export.using(idempotency_key=key).enqueue()
+    export.using(unique_key=key).enqueue()
     run_jobs()
 
     assert bool(frames) is walks

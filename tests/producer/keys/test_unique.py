@@ -79,7 +79,7 @@ class TestUntilFinished:
     def test_an_explicit_key_takes_precedence(self, db, sync):
         sync.enqueue(order=7)
 
-        assert sync.using(idempotency_key="forced").enqueue(order=7).created
+        assert sync.using(unique_key="forced").enqueue(order=7).created
 
     def test_without_arguments_there_is_one_for_all(self, db, declare):
         @declare(unique_by=[])

@@ -80,7 +80,7 @@ def test_a_redrive_conflicts_with_the_same_request(pay):
 )
 def test_batches_with_the_same_members_share_a_callback(pay, first, second, callbacks):
     for keys in (first, second):
-        members = [noop.using(idempotency_key=key).prepare() for key in keys]
+        members = [noop.using(unique_key=key).prepare() for key in keys]
         enqueue_batch(members, on_success=pay.prepare(7))
 
     assert len(enqueued(pay)) == callbacks
@@ -143,13 +143,11 @@ def test_the_warning_about_different_parents_advises_no_explicit_key(pay, caplog
         pay.using(after=noop.enqueue()).enqueue(7)
 
     assert "both may run" in caplog.text
-    assert "idempotency_key" not in caplog.text
+    assert "unique_key" not in caplog.text
 
 
 def test_an_explicit_key_applies_whatever_the_parents(pay):
-    first, second = (
-        pay.using(after=noop.enqueue(), idempotency_key="k").enqueue(7) for _ in range(2)
-    )
+    first, second = (pay.using(after=noop.enqueue(), unique_key="k").enqueue(7) for _ in range(2))
 
     assert first.id == second.id
 
@@ -159,7 +157,7 @@ def test_an_existing_callback_is_needed_but_cannot_join_another_batch(declare, o
     @declare(unique_by=[], **options)
     def report(): ...
 
-    members = [noop.using(idempotency_key="k").prepare()]
+    members = [noop.using(unique_key="k").prepare()]
     enqueue_batch(members, always=report.prepare())
     callback = ActiveJob.objects.filter(job_name=report.name)
     callback.update(meta={"workflows": [str(OTHER)]})

@@ -17,6 +17,7 @@ from time import monotonic
 import django
 from django.core.management import call_command
 from django.db import connection
+from django.utils import timezone
 
 IDS = {}
 
@@ -96,7 +97,7 @@ def configure():
 
 
 def fill_format_1():
-    from payroll.jobs import DETAILS, LATER, declare, pay, transfer
+    from payroll.jobs import DETAILS, KEY_OPTION, LATER, declare, pay, transfer
 
     operations = import_actions()
     enqueue(pay, "completed", arguments={"details": DETAILS}, tenant=7, tags=["january"])
@@ -106,7 +107,7 @@ def fill_format_1():
     enqueue(pay, "retryable", "snooze")
     enqueue(pay, "running", "hang")
     enqueue(pay, "cancelling", "hang")
-    enqueue(pay, "scheduled", delay=LATER, expires=LATER, idempotency_key="once")
+    enqueue(pay, "scheduled", delay=LATER, expires=LATER, **{KEY_OPTION: "once"})
     operations.cancel(None, [enqueue(pay, "cancelled", delay=LATER).id], reason="A mistake.")
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status = 'pending') "
@@ -193,6 +194,16 @@ def fill_format_13():
     enqueue(jobs.pay, "with a tenant key", tenant=jobs.COMPANY)
 
 
+def fill_format_19():
+    from payroll import jobs
+
+    from django_pgjobs import operations
+
+    operations.change_tenant(8, cap=2)
+    operations.pause_tenant(8, until=timezone.now() + jobs.LATER)
+    enqueue(jobs.file_taxes, "of a paused tenant", arguments={"company": 8})
+
+
 def purge_parent():
     """Leave a typed result that only the name in its dependency can rebuild."""
     from django_pgjobs import operations
@@ -232,8 +243,11 @@ def fill():
     call_command("migrate", verbosity=0)
     configure()
     fill_formats()
+    if jobs.HAS_FORMAT_19:
+        fill_format_19()
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
+        "AND tenant_id <> 8 "
         "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"
     )
     if jobs.HAS_FORMAT_12:

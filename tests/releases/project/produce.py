@@ -14,7 +14,7 @@ def enqueue_round(name):
 
     from django_pgjobs import enqueue_batch, operations
 
-    first = jobs.pay.using(tenant=7, idempotency_key=name).enqueue(label=f"parent {name}")
+    first = jobs.pay.using(tenant=7, **{jobs.KEY_OPTION: name}).enqueue(label=f"parent {name}")
     jobs.pay.using(after=first).enqueue(label=f"child {name}")
     jobs.post.enqueue(account=1, label=f"post {name}")
     jobs.export.enqueue(label=f"export {name}")

@@ -55,6 +55,17 @@ def use_format_13(ids):
     operations.run_schedule(CronSchedule.objects.get(name="yearly").pk)
 
 
+def use_format_19():
+    from django_pgjobs import operations
+    from django_pgjobs.models import TenantConfig
+
+    assert TenantConfig.objects.get(tenant_id=8).paused_until
+    assert operations.resume_tenant(8)
+    assert TenantConfig.objects.get(tenant_id=8).max_concurrent_jobs == 2
+    arguments = json.dumps({"label": "enqueued in SQL", "company": 8})
+    sql("SELECT pgjobs_enqueue('payroll.jobs.file_taxes', %s)", arguments)
+
+
 def unblock(ids):
     from django.contrib.auth.models import User
     from payroll import jobs
@@ -65,7 +76,9 @@ def unblock(ids):
     operations.close_breaker("bank", user=operator)
     operations.resume("paused", user=operator)
     operations.redrive([ids["dead"]], user=operator)
-    assert jobs.pay.using(idempotency_key="once").enqueue(label="twice").id == ids["scheduled"]
+    assert (
+        jobs.pay.using(**{jobs.KEY_OPTION: "once"}).enqueue(label="twice").id == ids["scheduled"]
+    )
     assert jobs.pay.enqueue(label="new").id > max(ids.values())
     if "booking" in ids:
         operations.cancel([ids["booking"]], user=operator)
@@ -82,6 +95,8 @@ def unblock(ids):
         assert get_job(ids["refund"]).send("account", "DE02")
     if "paused report" in ids:
         use_format_13(ids)
+    if "of a paused tenant" in ids:
+        use_format_19()
     # An hour passes.
     sql("UPDATE jobs_active SET scheduled_at = now() WHERE scheduled_at > now()")
     sql("UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'")

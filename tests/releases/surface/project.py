@@ -52,7 +52,7 @@ def _models():
 def _admin():
     for model in filter(admin.site.is_registered, apps.get_app_config(PACKAGE).get_models()):
         page, name = admin.site.get_model_admin(model), model._meta.model_name
-        for action in [*page.actions, *getattr(page, "direct_actions", ())]:
+        for action in [*(page.actions or ()), *getattr(page, "direct_actions", ())]:
             yield f"action {name} {action}"
         yield from (f"url admin:{url.name} {name}/{url.pattern}" for url in page.urls if url.name)
 

@@ -17,6 +17,7 @@ from itertools import pairwise
 from pkgutil import resolve_name
 from typing import get_overloads
 
+from asgiref.sync import iscoroutinefunction
 from django.db import models
 from django.dispatch import Signal
 
@@ -165,7 +166,7 @@ def _attributes(cls):
 
 
 def _function_facts(path, function, *, skip=0):
-    verb = "await" if inspect.iscoroutinefunction(function) else "call"
+    verb = "await" if iscoroutinefunction(function) else "call"
     for variant in get_overloads(function) or [function]:
         parameters = list(inspect.signature(variant).parameters.values())
         yield from signature_facts(path, parameters[skip:], verb=verb)

@@ -59,15 +59,16 @@ class TestPresence:
         assert delete_lost_workers(connection, lost_after=-MINUTE) == [WORKER]
 
 
-def test_only_a_stopping_worker_stays_listed_until_its_jobs_are_recovered():
+def test_a_lost_worker_stays_listed_until_its_jobs_are_recovered():
     stopping, crashed = (
         factories.JobWorkerFactory(heartbeat_at=PAST, is_stopping=one).worker_id
         for one in (True, False)
     )
     for worker in (stopping, crashed):
         running_job(worker=worker)
+    idle = factories.JobWorkerFactory(heartbeat_at=PAST)
 
-    assert upkeep.delete_lost_workers(connection, lost_after=HOUR) == [crashed]
+    assert upkeep.delete_lost_workers(connection, lost_after=HOUR) == [idle.pk]
 
 
 def test_each_heartbeat_stores_what_the_worker_reports():

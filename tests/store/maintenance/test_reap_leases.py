@@ -13,6 +13,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance import upkeep
+from django_pgjobs.store.maintenance.epochs import set_waiting_floor
 from django_pgjobs.store.maintenance.upkeep import grant_grace
 from tests import factories
 from tests.factories import WORKER, running_job
@@ -36,16 +37,42 @@ class TestReapLeases:
         job = factories.running_job(lease_expired_by=MINUTE)
         now = factories.server_now()
 
+        due = job.scheduled_at
+
         (reaped,) = reap(connection, now=now)
 
         job.refresh_from_db()
         row = JobAttempt.objects.get()
-        assert (reaped.id, reaped.worker_id, reaped.status) == (job.id, WORKER, "failed")
+        assert (reaped.id, reaped.worker_id, reaped.status) == (job.id, WORKER, "pending")
         assert (reaped.job_name, reaped.queue_name, reaped.attempt) == ("tests.noop", "default", 1)
-        assert (job.status, job.attempt, job.scheduled_at) == (JobStatus.FAILED, 1, now)
+        assert (job.status, job.attempt, job.scheduled_at) == (JobStatus.PENDING, 1, due)
         assert (row.outcome, row.claim, row.worker_id) == ("lost", 1, WORKER)
         assert row.finished_at == now
         assert import_string(row.error_class).__name__ == "LeaseLost"
+
+    @pytest.mark.parametrize(
+        ("fields", "keeps_place"), [({}, True), ({"losses": 1}, False), ({"attempt": 2}, False)]
+    )
+    def test_only_a_first_loss_without_backoff_keeps_the_place(self, fields, keeps_place):
+        lost = factories.running_job(lease_expired_by=MINUTE, scheduled_at=PAST, **fields)
+        behind = factories.pending_job(scheduled_at=PAST + HOUR)
+
+        reap(connection)
+        stage_jobs(connection, limit=10, now=FUTURE)
+
+        (first,) = claim_jobs(connection, limit=1).jobs
+        assert first.id == (lost if keeps_place else behind).id
+
+    def test_a_job_is_claimed_from_a_place_that_the_floors_have_passed(self):
+        lost = factories.running_job(lease_expired_by=MINUTE, scheduled_at=PAST)
+        set_waiting_floor(connection, floor=int(factories.server_now().timestamp()) * 10**6)
+        try:
+            reap(connection)
+            claimed = claim_jobs(connection).jobs
+        finally:
+            set_waiting_floor(connection, floor=1)
+
+        assert [job.id for job in claimed] == [lost.id]
 
     def test_losses_of_jobs_of_one_name_share_a_fingerprint(self):
         for name in ("tests.é", "tests.é", "tests.b"):
@@ -78,7 +105,7 @@ class TestReapLeases:
         second = reap(connection)
 
         # The last of them was alone by then; the record of the others is there.
-        assert [row.status for row in (*first, *second)] == ["failed"] * 3
+        assert [row.status for row in (*first, *second)] == ["failed", "failed", "pending"]
         found = ActiveJob.objects.order_by("id").values_list("attempt", "losses", "claims")
         assert list(found) == [(2, 1, 3), (2, 1, 3), (0, 1, 1)]
         assert JobAttempt.objects.filter(outcome="lost").count() == len(jobs) + 1
@@ -102,7 +129,7 @@ class TestReapLeases:
         assert finished.status == JobStatus.DEAD
         assert import_string(finished.error_class).__name__ == "PoisonPill"
         assert WORKER in finished.error_message
-        assert rows == {job.id: "dead", other.id: "failed"}
+        assert rows == {job.id: "dead", other.id: "pending"}
 
     def test_suspects_lost_together_use_an_attempt_and_are_not_poison_pills(self):
         for attempt in (1, 3):

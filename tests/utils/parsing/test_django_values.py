@@ -164,7 +164,7 @@ def test_a_reason_can_be_lazy(act):
     assert models.AuditEntry.objects.filter(reason="Montag").exists()
 
 
-@pytest.mark.parametrize("option", ["queue", "idempotency_key", "group"])
+@pytest.mark.parametrize("option", ["queue", "unique_key", "group"])
 def test_an_identifier_must_not_depend_on_the_language(option):
     with pytest.raises(InvalidOption, match="lazy text 'Monday'"):
         noop.using(**{option: MONDAY})

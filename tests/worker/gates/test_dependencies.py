@@ -468,8 +468,8 @@ class TestBatches:
         assert len(done) == 4
 
     def test_a_job_that_holds_the_key_of_a_member_is_waited_for(self, worker):
-        holder = noop.using(idempotency_key="k").enqueue()
-        enqueue_batch([noop.using(idempotency_key="k").prepare()], always=noop.prepare())
+        holder = noop.using(unique_key="k").enqueue()
+        enqueue_batch([noop.using(unique_key="k").prepare()], always=noop.prepare())
 
         (begun,) = worker.begin()
 
@@ -479,8 +479,8 @@ class TestBatches:
 
     @pytest.mark.parametrize("option", ["after", "after_ended"])
     def test_a_callback_can_wait_for_it_by_itself_too(self, worker, option):
-        holder = noop.using(idempotency_key="k").enqueue()
-        member = noop.using(idempotency_key="k").prepare()
+        holder = noop.using(unique_key="k").enqueue()
+        member = noop.using(unique_key="k").prepare()
         callback = noop.using(**{option: holder}).prepare()
         enqueue_batch([member], on_success=callback, always=callback)
         (begun,) = worker.begin()
@@ -490,17 +490,17 @@ class TestBatches:
         assert len(worker.drain()) == (1 if option == "after_ended" else 0)
 
     def test_a_callback_cannot_wait_for_its_failure_and_its_success(self, connection):
-        holder = noop.using(idempotency_key="k").enqueue()
-        member = noop.using(idempotency_key="k").prepare()
+        holder = noop.using(unique_key="k").enqueue()
+        member = noop.using(unique_key="k").prepare()
 
         with pytest.raises(InvalidOption, match=rf"\b{holder.id}\b"):
             enqueue_batch([member], on_success=noop.using(after_failed=holder).prepare())
         assert not JobBatch.objects.exists()
 
     def test_a_job_outside_that_holds_the_key_of_a_later_member_is_rejected(self, worker):
-        holder = noop.using(idempotency_key="k").enqueue()
+        holder = noop.using(unique_key="k").enqueue()
         batch = enqueue_batch(self.prepare(1), always=noop.prepare())
-        member = noop.using(idempotency_key="k", batch=batch)
+        member = noop.using(unique_key="k", batch=batch)
 
         with pytest.raises(EnqueueError, match=rf"\b{holder.id}\b"):
             enqueue_many([noop.using(batch=batch).prepare(), member.prepare()])
@@ -541,7 +541,7 @@ class TestOutsiders:
     """Jobs that hold the keys of members."""
 
     def test_they_count_wherever_the_batch_does(self, worker):
-        keyed = noop.using(idempotency_key="k")
+        keyed = noop.using(unique_key="k")
         holder = keyed.enqueue()
         batch = enqueue_batch([keyed.prepare()])
         child = noop.using(after=batch.id).enqueue()
@@ -552,7 +552,7 @@ class TestOutsiders:
         assert (fate(child)[0], batch.progress().dead) == ("cancelled", 1)
 
     def test_a_member_that_was_given_twice_is_one_parent(self, worker):
-        twice = [noop.using(idempotency_key="k").prepare()] * 2
+        twice = [noop.using(unique_key="k").prepare()] * 2
         batch = enqueue_batch(twice, always=noop.prepare())
 
         member, callback = worker.drain()

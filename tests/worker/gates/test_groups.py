@@ -192,9 +192,9 @@ def test_a_redriven_job_loses_its_old_position(connection, worker):
 
 
 def test_a_duplicate_key_gets_no_second_position(connection, worker):
-    first = enqueue(idempotency_key="once")
+    first = enqueue(unique_key="once")
 
-    assert enqueue(idempotency_key="once") == first
+    assert enqueue(unique_key="once") == first
 
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (1,)
 

@@ -26,6 +26,7 @@ def children_of(worker):
     return parents.split().count(str(worker.pid))
 
 
+@pytest.mark.slow
 def test_each_run_has_its_own_process_and_all_of_its_output(processes, enqueue):
     ordinary, *commands = map(enqueue, ["ordinary", "noisy", "noisy"])
 

@@ -99,7 +99,7 @@ def test_the_next_attempt_waits_for_a_step_that_is_just_being_committed(
     wait_until_blocked(connection, owner)
     zombie.commit()
 
-    assert found.result() == ["1"]
+    assert found.result() == [("1", None)]
 
 
 def test_values_are_those_of_arguments(worker):

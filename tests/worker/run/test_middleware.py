@@ -149,7 +149,7 @@ def test_exceptions_of_the_handler_pass_through_middleware(run, error):
         def middleware(context):
             try:
                 return get_result(context)
-            except Exception as raised:
+            except (Exception, Retry, Snooze) as raised:
                 seen.append(raised)
                 raise
 

@@ -50,3 +50,6 @@ match common.peer:
     case "django-tasks-db":
         INSTALLED_APPS += common.INSTALLED_APPS
         TASKS = common.TASKS
+    case "django-ox":
+        INSTALLED_APPS += ["django_ox"]
+        TASKS = {"default": {"BACKEND": "django_ox.backend.OxBackend"}}

@@ -33,7 +33,7 @@ match peer:
         from procrastinate.contrib.django import app
 
         declare, method = app.task, "defer"
-    case "django-tasks-db":
+    case "django-tasks-db" | "django-ox":
         from django.tasks import task
 
         declare, method = task, "enqueue"

@@ -1,11 +1,14 @@
 -- Holders of keys that will be cancelled because of their parents. producer/keys/doomed_holders.py has the rule.
 
 -- needed_by(id): an array of what must succeed for a job or a batch to succeed, without the members that wait for nothing.
+-- The LIMIT removes no rows. It only lowers the planner's estimate, as in the fragment `few`.
 @needed_parents(@id) || ARRAY(
     SELECT member.id
     FROM jobs_active AS member
     WHERE member.batch_id = @id
         AND (member.cancel_requested OR @is_parent_gate(member.held_by))
+    ORDER BY member.id
+    LIMIT (SELECT NULL::bigint)
 )
 
 -- cannot_succeed(id): whether a parent job cancels its dependents.

@@ -15,7 +15,8 @@ CASE
     WHEN @owes_arguments(@job) THEN @job.payload
     -- An argument that was encrypted while the job ran stays encrypted.
     ELSE @job.payload || ((@cleaned -> 'payload') - ARRAY(
-        SELECT argument.key FROM jsonb_each(@job.payload) AS argument WHERE argument.value -> '$encrypted' IS NOT NULL
+        SELECT argument.key FROM jsonb_each(@job.payload) AS argument
+        WHERE argument.value -> '$encrypted' IS NOT NULL AND argument.value IS DISTINCT FROM @cleaned -> 'tokens' -> argument.key
     ))
 END AS payload
 

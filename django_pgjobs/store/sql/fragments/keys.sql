@@ -214,11 +214,13 @@ CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_
 (
     SELECT candidate.id
     FROM (
-        SELECT sharer.job_id FROM job_places AS sharer WHERE sharer.gate = @gate_of_key(@job) AND NOT @is_superseded(@job)
+        SELECT sharer.job_id FROM job_places AS sharer
+        -- With `=`, the planner would read the whole table for each job if one gate has all rows.
+        WHERE sharer.gate BETWEEN @gate_of_key(@job) AND @gate_of_key(@job) AND NOT @is_superseded(@job)
         UNION ALL
         SELECT @successor_of(@job)
     ) AS candidate (id)
-    WHERE (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = candidate.id) = @job.id::text
+    WHERE @has_key(@job) AND (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = candidate.id) = @job.id::text
 )
 
 -- time_note(seconds): the meta entry `reruns` that stores a job's original time, as in Streak.enqueued_for. Null without a time.

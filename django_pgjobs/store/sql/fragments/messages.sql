@@ -22,6 +22,16 @@ SELECT @message_of(reader)
 FROM pgjobs_steps AS reader
 WHERE reader.job_id = @job_id AND reader.kind = 'receive' AND reader.finished_at IS NOT NULL
 
+-- is_unread(message): whether no wait has returned a message. A wait that has timed out has returned none.
+(@message.payload IS NOT NULL AND NOT EXISTS (
+    SELECT FROM pgjobs_steps AS reader
+    WHERE reader.job_id = @message.job_id
+        AND reader.kind = 'receive'
+        AND reader.finished_at IS NOT NULL
+        AND NOT reader.timed_out
+        AND @message_of(reader) = @message.name
+))
+
 -- saved_result(job, has_reader): the result to save for a deleted member of a batch. SQL's null means that it is lost.
 CASE WHEN @job.result IS NULL THEN 'null' WHEN @has_reader THEN @job.result END
 

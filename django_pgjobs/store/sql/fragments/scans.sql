@@ -28,6 +28,9 @@
 -- With `?`, the planner expects few rows to match. With IS NOT NULL it would expect nearly all, and choose scans.
 ((@job.meta -> 'data' ? 'pgjobs_for_customer' AND NOT @job.meta ? 'own_error') IS TRUE)
 
+-- is_offboarded(job): whether the tenant of a finished job was offboarded after its end.
+(@job.meta -> 'offboarded' IS NOT NULL)
+
 -- is_customers_matter(job): whether a report leaves a job out because its failure is a customer's fault.
 -- A report that is limited to `tenants` includes such jobs.
 (%(tenants)s::bigint[] IS NULL AND @is_customers_fault(@job))

@@ -35,4 +35,4 @@ WHERE jobs_active.id = ANY (@ids)
 RETURNING jobs_active.queue_name
 
 -- is_progress(step): whether a row of pgjobs_steps shows that its job got further: it is a wait, or a step that succeeded.
-(@step.result IS NOT NULL OR @step.kind <> 'step')
+(CASE @step.kind WHEN 'step' THEN @step.result IS NOT NULL ELSE @step.kind <> 'patch' END)

@@ -71,6 +71,21 @@ def isolate_failure(
     return ending
 
 
+def isolate_cancellation(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
+    """Cancel no job for a ``Cancel`` from a shared call, which may be about another job.
+
+    The chunk is halved instead. A job that may not run again is dead.
+    """
+    job = attempt.context
+    if not (isinstance(job, ChunkedJob) and attempt.has_begun and job.outcome is None):
+        return ending
+    if sum(member.outcome is None for member in job.chunk) <= 1:
+        return ending
+    if job.max_attempts == 1:
+        return replace(ending, outcome=Outcome.FAILED, may_retry=False)
+    return _requeue_in_part(ending, timedelta(0), halve(ending.id, _list_failed_together(attempt)))
+
+
 def _list_failed_together(attempt: Attempt) -> list[JobId]:
     """Return the jobs that got the error of a shared call, and may run again."""
     context = attempt.context

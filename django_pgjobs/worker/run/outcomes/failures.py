@@ -22,7 +22,7 @@ from typing import Any, Final
 from ....arguments.codec import Typed
 from ....conf import LONGEST_DURATION, get_settings
 from ....definitions.definition import JobDefinition
-from ....definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
+from ....definitions.gates.exhaustion import LimitExhausted
 from ....definitions.pools import ASYNC
 from ....definitions.registry import registry
 from ....definitions.retries import (
@@ -58,13 +58,22 @@ from ....handler.free_retries import UNBUILT, minimum_retry_delay, next_free_ret
 from ....handler.refusals import describe_unbuilt, with_restart_advice
 from ....handler.shutdowns import is_caused_by_shutdown, wait_for_stop_signal
 from ....handler.stderr import message_without_arguments, with_stderr
-from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, find_suspension
+from ....outcomes import (
+    Cancel,
+    Expired,
+    Postponed,
+    Retry,
+    Snooze,
+    Suspended,
+    find_suspension,
+    without_group,
+)
 from ....schema.gate_names import LIMIT
 from ....states import EXPIRED_FINGERPRINT, FAILURES, Outcome
 from ....store.finish import UnsuccessfulEnding
 from ....store.migrations import find_missing_migration
 from ...attempts import Attempt
-from .chunk_failures import isolate_failure
+from .chunk_failures import isolate_cancellation, isolate_failure
 from .default_timeouts import limit_default_timeouts
 from .masking import masking_logs
 from .reporting import log
@@ -108,15 +117,15 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
 def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
-    # Unwrap a workflow's suspension or an exhausted limit, which may be in an exception group.
-    error = find_suspension(error) or find_limit_exhausted(error) or error
+    # Unwrap a workflow's suspension or an outcome, which may be in an exception group.
+    error = find_suspension(error) or without_group(error)
     match error:
         case LimitExhausted():
             return _ending_for_exhausted_limit(attempt, error)
         case Snooze() | Suspended():
             return _with_step_failure(attempt, _ending_for_snooze(attempt, error), error)
         case Cancel():
-            return UnsuccessfulEnding(
+            cancellation = UnsuccessfulEnding(
                 id=job_id,
                 fence_token=fence_token,
                 outcome=Outcome.CANCELLED,
@@ -124,6 +133,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
                 error_message=error_message_text(error),
                 fingerprint=EXPIRED_FINGERPRINT if isinstance(error, Expired) else None,
             )
+            return isolate_cancellation(attempt, cancellation)
         case EncryptionKeyMissing() | NewerPayload():
             return requeue_for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
@@ -426,7 +436,7 @@ def requeue_for_newer_code(attempt: Attempt, error_class: str, problem: str) -> 
     The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
     """
     problem = with_restart_advice(problem)
-    message = "%s The job is requeued for a worker with newer code. id=%s"
+    message = "%s The job is requeued for a worker with other code or settings. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
     return _requeue_refused(attempt, error_class, problem)
 

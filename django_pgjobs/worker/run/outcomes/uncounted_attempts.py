@@ -21,9 +21,9 @@ from ....handler.errors import MAX_MESSAGE, class_path, error_chain, storable
 from ....handler.free_retries import SHUTDOWN, next_free_retry
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding
+from ....store.outage_log import describe
 from ....store.outages import failed_to_connect, find_failed_connection, is_unavailable
 from ...attempts import Attempt
-from ...outages import describe
 from .reporting import log
 
 #: The delay grows by a second with each free retry, up to this many seconds.
@@ -127,6 +127,9 @@ def _free_retry_cause(
 def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     """Return whether an error means that the job's own database was unavailable."""
     if not is_unavailable(error) or (connection := find_failed_connection(error)) is None:
+        return False
+    # PgBouncer closes the connection to refuse a transaction, and would do so in every retry.
+    if "in statement pooling mode" in str(error):
         return False
     failed_settings = connection.settings_dict
     job_settings = connections.settings[attempt.context.database]

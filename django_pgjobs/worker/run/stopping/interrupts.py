@@ -55,7 +55,7 @@ from ....handler.timeouts import (
     monotonic,
     uninterruptible,
 )
-from ....outcomes import Cancel, Retry, Snooze
+from ....outcomes import ChosenOutcome
 from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
 from ...watchdog import run_in_thread
@@ -67,7 +67,7 @@ from .trace_hooks import TraceHook, without_trace_hook
 CLEANUP_WITHIN: Final = 1.0
 
 #: These exceptions are control flow and not failures, so an interrupt doesn't replace them.
-_CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
+_CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, ChosenOutcome)
 
 #: Each thread's pending interrupt, which it has yet to raise, by thread id.
 _pending: Final[dict[int, Interrupt]] = {}

@@ -20,9 +20,11 @@ HAS_FORMAT_3 = hasattr(JobContext, "step")
 HAS_FORMAT_4 = hasattr(JobContext, "uid")
 HAS_FORMAT_8 = hasattr(JobContext, "write")
 VERSION = tuple(map(int, django_pgjobs.__version__.split(".")[:2]))
+KEY_OPTION = "unique_key" if VERSION >= (0, 16) else "idempotency_key"
 HAS_FORMAT_11 = VERSION >= (0, 9)
 HAS_FORMAT_12 = VERSION >= (0, 10)
 HAS_FORMAT_13 = VERSION >= (0, 11)
+HAS_FORMAT_19 = VERSION >= (0, 15)
 COMPANY = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")
 LETTER = " Dear Zoë,\r\n\x1b[1m<b>3100.50 €</b> \n"
 LATER = timedelta(hours=1)
@@ -181,3 +183,11 @@ if HAS_FORMAT_13:
         tenant=COMPANY,
         arguments={"label": "yearly report"},
     )
+
+
+if HAS_FORMAT_19:
+
+    @job(tenant_by="company")
+    def file_taxes(context: JobContext, *, label: str, company: int):
+        assert context.tenant == company
+        note(label)

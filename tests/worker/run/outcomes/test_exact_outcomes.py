@@ -199,7 +199,7 @@ class TestCancellation:
         @declare
         def render(context: JobContext, *, version):
             if version == 1:
-                render.using(idempotency_key="page", replace=True).enqueue(version=2)
+                render.using(unique_key="page", replace=True).enqueue(version=2)
                 cancel(context)
             return version
 
@@ -207,7 +207,7 @@ class TestCancellation:
         def publish(context: JobContext):
             return [parent.result for parent in context.parents]
 
-        first = render.using(idempotency_key="page").enqueue(version=1)
+        first = render.using(unique_key="page").enqueue(version=1)
 
         assert run(publish.using(after=[first])).result == [2]
 

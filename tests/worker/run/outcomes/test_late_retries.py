@@ -169,11 +169,11 @@ def test_an_expired_retry_gives_up_its_key(declare, options, error):
 
 @pytest.mark.parametrize("replace", [False, True])
 def test_an_expired_retry_after_a_crash_gives_up_its_key(connection, replace):
-    job = noop.using(expires=DAY, idempotency_key="a").enqueue()
+    job = noop.using(expires=DAY, unique_key="a").enqueue()
     calls.claim_jobs(connection)
     advance(2 * DAY)
     calls.reap(connection)
-    latest = noop.using(idempotency_key="a", replace=replace).enqueue()
+    latest = noop.using(unique_key="a", replace=replace).enqueue()
 
     assert [run.id for run in run_jobs()] == [latest.id]
     assert job.status == "cancelled"
@@ -181,7 +181,7 @@ def test_an_expired_retry_after_a_crash_gives_up_its_key(connection, replace):
 
 @pytest.mark.parametrize("is_running", [False, True])
 def test_sql_takes_the_key_of_an_expired_retry_unless_it_runs(connection, is_running):
-    job = fail_once.using(expires=DAY, idempotency_key="a").enqueue()
+    job = fail_once.using(expires=DAY, unique_key="a").enqueue()
     run_jobs(raise_errors=False)
     if is_running:
         operations.reschedule([job.id])

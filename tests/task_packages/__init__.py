@@ -1,0 +1,1 @@
+"""Published packages that use Django's tasks: ``make integration NAME=task-packages``."""
