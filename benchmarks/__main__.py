@@ -33,6 +33,7 @@ from . import (
 )
 from .context import Context
 from .database import server
+from .distance import cases as distance
 from .ordinary import cases as ordinary
 from .peers import comparing, memory, rivals
 from .peers.catalogue import PEERS
@@ -61,6 +62,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "revisions": revisions.run,
     "peers": comparing.run,
     "rivals": rivals.run,
+    "distance": distance.run,
 }
 NAMES: Final = sorted({*(peer.name for peer in PEERS), *rivals.RIVALS})
 
@@ -107,6 +109,7 @@ def _parser() -> argparse.ArgumentParser:
         ordinary,
         width,
         rivals,
+        distance,
     )
     cases = sorted({case for benchmark in with_cases for case in benchmark.CASES})
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
@@ -122,7 +125,9 @@ def _parser() -> argparse.ArgumentParser:
         metavar="PATH",
         help="interpreter of the compared queues, or the standard build for `free-threading`",
     )
-    parser.add_argument("--revision", help="for `revisions` (default: HEAD) and `width`")
+    parser.add_argument(
+        "--revision", help="for `revisions` (default: HEAD), `width` and `distance`"
+    )
     return parser
 
 

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 
 from tests.chaos.proxy import Link
 
-from .distance import Distance
+from .distance.proxy import Distance
 
 
 class StatementCounter(Distance):

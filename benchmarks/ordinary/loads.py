@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from time import perf_counter
+from time import time
 from typing import Any, Final
 
 from ..context import Context
@@ -26,6 +26,9 @@ class Cost:
     python_ms: float
     server_ms: float
     per_second: float
+    #: How many there were, and the times at which the turn began and ended.
+    count: int
+    span: tuple[float, float]
     statements: list[dict[str, Any]]
 
     @property
@@ -105,10 +108,13 @@ def _measure(
     reset_statements(site.observer)
     python = tree_seconds(pid)
     server = read_server()
-    began = perf_counter()
+    began = time()
     run()
+    ended = time()
     return Cost(
-        per_second=count / (perf_counter() - began),
+        per_second=count / (ended - began),
+        count=count,
+        span=(began, ended),
         python_ms=(tree_seconds(pid) - python) * 1000 / count,
         server_ms=(read_server() - server) * 1000 / count,
         statements=read_statements(site.observer, count),

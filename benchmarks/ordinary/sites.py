@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -76,6 +76,8 @@ def with_history(original: Template) -> Template:
 class Site:
     """A copy of a template with a web process, as long as ``stack`` lasts.
 
+    ``reach`` turns its database's URL into the one that its processes use.
+
     Attributes:
         observer: a connection whose statements and CPU time don't count.
         worker: the worker's process, after ``start_worker``.
@@ -83,11 +85,13 @@ class Site:
 
     worker: subprocess.Popen[str]
 
-    def __init__(self, stack: ExitStack, source: Template) -> None:
+    def __init__(
+        self, stack: ExitStack, source: Template, reach: Callable[[str], str] = str
+    ) -> None:
         self.source = source
         self._stack = stack
         url = _new_database(source.server_url, source.url)
-        self._variables = _variables(url, source.settings)
+        self._variables = _variables(reach(url), source.settings)
         self.observer = stack.enter_context(psycopg.connect(url, autocommit=True))
         track_statements(self.observer)
         web = running(

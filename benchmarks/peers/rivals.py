@@ -16,6 +16,7 @@ import psycopg
 
 from ..celery_tasks import redis
 from ..context import Context
+from ..distance.proxy import Distance
 from ..handlers import RATE
 from ..processes import kill_tree, wait_until
 from ..turns import range_of
@@ -34,6 +35,7 @@ _CORES: Final = os.cpu_count() or 1
 #: A turn ends when its backlog is done, or this many seconds after the first job.
 _SECONDS: Final = 3
 _BACKLOG: Final = 1000 * _CORES
+_FAR_BACKLOG: Final = 300 * _CORES
 
 #: The threads per process that each queue is tuned with, if it has threads. The fastest counts.
 _THREAD_COUNTS: Final = (1, 2, 8)
@@ -121,8 +123,11 @@ RIVALS: Final = {
 }
 
 
-def run(context: Context) -> None:
-    """Measure, print and record each queue's rate, enqueue time and memory."""
+def run(context: Context, *, table: str = "rivals", round_trip: float = 0.0) -> None:
+    """Measure, print and record each queue's rate, enqueue time and memory.
+
+    ``round_trip`` is the seconds by which a proxy delays the workers' requests.
+    """
     if not HAS_PROC or shutil.which("redis-server") is None:
         print("rivals: left out, it needs Linux and redis-server")
         return
@@ -139,17 +144,19 @@ def run(context: Context) -> None:
                 with entry.guarded():
                     for workers in RIVALS[entry.peer.name].choices(case):
                         with entry.program.copy(context.server_url) as program:
-                            turns[case, entry][workers].append(_take_turn(program, case, workers))
+                            turns[case, entry][workers].append(
+                                _take_turn(program, case, workers, round_trip)
+                            )
     for case, entry in product(context.cases_of(CASES), entries):
         row = {"queue": entry.peer.name, "case": case, "problem": entry.problem, **entry.versions}
         if not entry.problem and not entries[0].problem:
             workers, fastest = _find_fastest(turns[case, entry])
             _, ours = _find_fastest(turns[case, entries[0]])
             row |= _summarize(fastest, ours=ours) | {"options": str(workers)}
-        context.report.add("rivals", row)
+        context.report.add(table, row)
     context.report.print_table(
-        "rivals",
-        "rivals: a job that reads and saves a row",
+        table,
+        f"{table}: a job that reads and saves a row",
         [*_COLUMNS, "options", "problem"],
     )
 
@@ -167,16 +174,23 @@ def shop_peer(name: str, case: str, broker: str) -> Peer:
     )
 
 
-def _take_turn(program: Program, case: str, workers: _Workers) -> _Turn:
+def _take_turn(program: Program, case: str, workers: _Workers, round_trip: float) -> _Turn:
     command = f"{RIVALS[program.peer.name].command} {workers.options}".split()
     with ExitStack() as stack:
         broker = stack.enter_context(redis())
         program = replace(program, peer=shop_peer(program.peer.name, case, broker))
-        enqueue_ms = float(program.run("load", str(_BACKLOG)))
+        # Far away, the workers get through fewer jobs, and each enqueue may wait for a commit.
+        backlog = _FAR_BACKLOG if round_trip else _BACKLOG
+        enqueue_ms = float(program.run("load", str(backlog)))
         connection = stack.enter_context(psycopg.connect(program.url, autocommit=True))
         connection.execute("ANALYZE")
+        if round_trip:
+            far_broker = stack.enter_context(Distance(broker, round_trip)).url_for(broker)
+            far_url = stack.enter_context(Distance(program.url, round_trip)).url_for(program.url)
+            peer = shop_peer(program.peer.name, case, far_broker)
+            program = replace(program, peer=peer, url=far_url)
         processes = [stack.enter_context(program.worker(*command)) for _ in range(workers.copies)]
-        rate = _wait_for_rate(connection)
+        rate = _wait_for_rate(connection, backlog)
         if any(process.poll() is not None for process in processes):
             raise Unavailable("its worker exited")
         megabytes = sum(tree_megabytes(process.pid) for process in processes)
@@ -187,7 +201,7 @@ def _take_turn(program: Program, case: str, workers: _Workers) -> _Turn:
     return _Turn(rate, enqueue_ms, megabytes)
 
 
-def _wait_for_rate(connection: psycopg.Connection[Any]) -> float:
+def _wait_for_rate(connection: psycopg.Connection[Any], backlog: int) -> float:
     def count_saved() -> int:
         ((saved,),) = connection.execute("SELECT count(saved_at) FROM benchmarks_order")
         return int(saved)
@@ -197,7 +211,7 @@ def _wait_for_rate(connection: psycopg.Connection[Any]) -> float:
     except TimeoutError:
         raise Unavailable("its worker ran no jobs") from None
     with suppress(TimeoutError):
-        wait_until(lambda: count_saved() == _BACKLOG, seconds=_SECONDS, pause=0.2)
+        wait_until(lambda: count_saved() == backlog, seconds=_SECONDS, pause=0.2)
     ((rate,),) = connection.execute(RATE)
     return float(rate)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -48,16 +49,20 @@ def _batch(job: Any, sizes: tuple[int, int]) -> Burst:
     return Burst(lambda size: enqueue_batch(_prepare(job, size), on_success=callback(0)), sizes)
 
 
-def _enqueue_chain(size: int) -> None:
-    last = jobs.plain.enqueue(0)
+def _enqueue_chain(job: Any, size: int) -> None:
+    last = job.enqueue(0)
     for number in range(1, size):
-        last = jobs.plain.using(after=last).enqueue(number)
+        last = job.using(after=last).enqueue(number)
 
 
 #: The process pool is last, to be idle until then.
 BURSTS: Final[Mapping[str, Burst]] = {
     "job": _distinct(jobs.plain),
     "job with one query": _distinct(jobs.query, (20, 100)),
+    "job that saves a row": _distinct(jobs.save, (20, 100)),
+    "job that saves a row, in one group": _distinct(jobs.save.using(group="only"), _FEW),
+    "job that saves a row, with concurrency=1": _distinct(jobs.save_alone, _FEW),
+    "job that saves a row, in a chain": Burst(partial(_enqueue_chain, jobs.save), _FEW),
     "job, async": _distinct(jobs.in_loop),
     "job with a result": _distinct(jobs.result),
     "job, encrypted": _distinct(jobs.encrypted),
@@ -78,7 +83,7 @@ BURSTS: Final[Mapping[str, Burst]] = {
     "job with on_failure": _distinct(jobs.hooked),
     "job with one retry": _distinct(jobs.flaky, _FEW),
     "job that enqueues one": _distinct(jobs.spawn, _FEW),
-    "job in a chain": Burst(_enqueue_chain, _FEW),
+    "job in a chain": Burst(partial(_enqueue_chain, jobs.plain), _FEW),
     "job in a batch": _batch(jobs.plain, (20, 200)),
     "job that adds to its batch": _batch(jobs.grow, _FEW),
     "job with 100 progress calls": _repeated(jobs.progress.enqueue, 100, (20, 100)),

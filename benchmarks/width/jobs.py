@@ -9,7 +9,8 @@ from importlib import import_module
 from typing import Any, Final
 
 import django
-from django.contrib.auth.models import Group
+from django.contrib.auth.models import Group, Permission
+from django.db import transaction
 
 from django_pgjobs import Backoff, JobContext, Limit, job
 
@@ -189,3 +190,16 @@ def flaky(context: JobContext, number: int) -> None:
     """Fail the first attempt."""
     if context.attempt == 1:
         raise ConnectionError("The other side does not answer.")
+
+
+@job
+def save(number: int) -> None:
+    """Read a row and save it, in a transaction."""
+    with transaction.atomic():
+        Permission.objects.get(pk=number % 20 + 1).save()
+
+
+@job(concurrency=1)
+def save_alone(number: int) -> None:
+    """Do the same, one job at a time."""
+    save.definition.function(number)

@@ -35,6 +35,7 @@ _ROWS: Final = {
     "commands": "pgjobs_",
     "admin": "admin",
     "jobs": "^job",
+    "saving": "saves",
 }
 
 CASES: Final = (*_JOBS, *_ROWS)
@@ -94,7 +95,7 @@ def _measure_calls(context: Context, templates: Mapping[str, Template], case: st
         for site in sites.values():
             site.observer.execute(_ADD_PENDING, [_JOBS[case]])
         table = _Table(context, f"width, {case} site: CPU per call")
-        for name in _select(context, rows):
+        for name in select_rows(context, rows):
             sizes, times, is_test = rows[name]
             if is_test:
                 stack.close()
@@ -112,7 +113,7 @@ def _measure_jobs(context: Context, templates: Mapping[str, Template], case: str
         sites = _start_sites(stack, templates, case)
         rows = sites["new"].call("list_bursts")
         table = _Table(context, f"width, {case} site: CPU per job of a burst")
-        if names := _select(context, rows):
+        if names := select_rows(context, rows):
             for site in sites.values():
                 site.start_worker("--maintain")
         for name in names:
@@ -126,12 +127,17 @@ def _start_sites(
 ) -> dict[str, Site]:
     sites = {side: Site(stack, template) for side, template in templates.items()}
     for site in sites.values():
-        site.observer.execute(_ADD_FINISHED, [_JOBS[case]])
-        site.observer.execute("ANALYZE jobs_completed")
+        add_finished(site, case)
     return sites
 
 
-def _select(context: Context, names: Iterable[str]) -> list[str]:
+def add_finished(site: Site, case: str) -> None:
+    """Give a site the history of the small or the large one."""
+    site.observer.execute(_ADD_FINISHED, [_JOBS[case]])
+    site.observer.execute("ANALYZE jobs_completed")
+
+
+def select_rows(context: Context, names: Iterable[str]) -> list[str]:
     """Return the chosen rows, if there are any, and the plain row before them."""
     plain, *others = names
     matching = [name for name in (plain, *others) if re.search(_pattern(context), name)]
