@@ -51,10 +51,18 @@ _RESET_PAUSES: Final = (0.002, 0.01, 0.04, 0.15, 0.3)
 _pooled: Final[set[str]] = set()
 _polling: Final[set[str]] = set()
 
+#: For each alias whose pooler has been probed, whether it was seen to share sessions.
+_is_shared: Final[dict[str, bool]] = {}
+
 
 def is_behind_pooler(alias: str) -> bool:
     """Return whether this process has found a pooler in front of ``alias``."""
     return alias in _pooled
+
+
+def is_in_transaction_mode(alias: str) -> bool:
+    """Return whether this process has seen the pooler in front of ``alias`` share sessions."""
+    return _is_shared.get(alias, False)
 
 
 def must_poll(alias: str) -> bool:
@@ -94,13 +102,18 @@ def has_own_session(connection: BoundedConnection, alias: str, open_another: _Op
     if is_direct(connection):
         _pooled.discard(alias)
         _polling.discard(alias)
+        _is_shared.pop(alias, None)
         return True
     _pooled.add(alias)
-    if not _settings_promise_own_session(alias):
+    is_promised = _settings_promise_own_session(alias)
+    # Without a promise, only handlers' connections depend on the mode, so one probe is enough.
+    if not is_promised and alias in _is_shared:
         return False
+    _is_shared[alias] = False
     try:
         with outages_as_operational(), closing(open_another()) as other:
-            return not _share_sessions(connection, other)
+            is_shared = _is_shared[alias] = _share_sessions(connection, other)
+        return is_promised and not is_shared
     except psycopg.OperationalError:
         if connection.closed:
             raise

@@ -6,6 +6,9 @@ any thread of the process next connects with the same parameters, it gets that s
 psycopg connection. Django and the project's backend close and connect as usual, so they forget
 what they have cached, set the time zone and role, and send ``connection_created``.
 
+A pooler in transaction mode keeps no session for a client, so there is nothing to reset. The
+connection to it is kept as it is, unless the job has tried to change its session.
+
 A *wrapper* is Django's connection object, and a *session* is its connection as the server sees it.
 The *driver* is our stand-in for the psycopg module, through which a wrapper connects.
 
@@ -20,7 +23,7 @@ import selectors
 from collections import defaultdict, deque
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -31,6 +34,7 @@ from ....adapters.psycopg import REUSE, move_to_new_connection
 from ....conf import get_settings, get_shards
 from ....handler.timeouts import monotonic
 from ....store.connections.inherited import track
+from ....store.connections.poolers import is_in_transaction_mode
 from ....store.connections.sessions import CONNECT_TIMEOUT
 from ....store.monitoring.server import can_reset_session
 from ..stopping.deadlines import Alarm, DeadlineWatch
@@ -51,6 +55,18 @@ _RESET_WITHIN: Final = 1.0
 
 #: What ``psycopg.connect()`` sets on a connection, besides the adapters.
 _ATTRIBUTES: Final = ("autocommit", "cursor_factory", "prepare_threshold", "row_factory")
+
+#: The parameters that PgBouncer can remember for a client. The server reports each change of them.
+#: TimeZone is one too, but Django corrects that whenever it connects.
+_REMEMBERED: Final = (
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "default_transaction_read_only",
+    "IntervalStyle",
+    "search_path",
+    "standard_conforming_strings",
+)
 
 #: Matches a SET of a name with a dot, and a set_config() of anything but a plain quoted name.
 _SETS_CUSTOM_PARAMETER: Final = re.compile(
@@ -83,6 +99,8 @@ _LONGEST_CACHED: Final = 4096
 class _Session:
     """A server session, and the psycopg connection that currently wraps it."""
 
+    _RESET: ClassVar[bytes] = b"DISCARD ALL"
+
     def __init__(self, connection: psycopg.Connection[Any], params: dict[str, Any]) -> None:
         self.connection = connection
         self.params = params
@@ -92,8 +110,20 @@ class _Session:
         self._attributes = {name: getattr(connection, name) for name in _ATTRIBUTES}
         self._adapters = AdaptersMap(connection.adapters)
 
+    def can_reset(self, wrapper: BaseDatabaseWrapper) -> bool:
+        """Return whether a reset would undo all that the job has done to the session."""
+        return True
+
     def start_reset(self) -> None:
-        """Move to a new psycopg connection, and start resetting the session. Does not wait."""
+        """Start resetting the session. Does not wait."""
+        self._replace_connection()
+        self._send_reset()
+
+    def finish_reset(self) -> bool:
+        """Wait for the reset, and return whether the session is as good as new."""
+        return self._read_reset() and self._is_alive()
+
+    def _replace_connection(self) -> None:
         # The old connection now looks closed to Django, and to any cursor that the job has kept.
         self.connection = move_to_new_connection(self.connection, AdaptersMap(self._adapters))
         # Register it, so that a forked child detaches from its socket.
@@ -101,20 +131,13 @@ class _Session:
         for name, value in self._attributes.items():
             setattr(self.connection, name, value)
         self.idle_since = monotonic()
-        self._send_reset()
 
-    def finish_reset(self) -> bool:
-        """Wait for the reset, and return whether the session is as good as new."""
-        try:
-            if not self._read_reset():
-                return False
-            if monotonic() - self.idle_since < _TRUSTED_FOR:
-                return True
-            # Test it with a second reset: a server that has vanished doesn't close its sockets.
-            self._send_reset()
-            return self._read_reset()
-        except psycopg.OperationalError:
-            return False
+    def _is_alive(self) -> bool:
+        if monotonic() - self.idle_since < _TRUSTED_FOR:
+            return True
+        # Test it with a second reset: a server that has vanished doesn't close its sockets.
+        self._send_reset()
+        return self._read_reset()
 
     def close(self) -> None:
         """End the session."""
@@ -124,10 +147,10 @@ class _Session:
         self.connection.close()
 
     def _send_reset(self) -> None:
-        self.connection.pgconn.send_query(b"DISCARD ALL")
+        self.connection.pgconn.send_query(self._RESET)
 
     def _read_reset(self) -> bool:
-        """Read the reply to ``DISCARD ALL``. Return whether it came in time and is a success."""
+        """Read the reply to a reset. Return whether it came in time and is a success."""
         libpq = self.connection.pgconn
         libpq.consume_input()
         statuses = []
@@ -146,7 +169,36 @@ class _Session:
         # Discard the notifications that were meant for the previous job.
         while libpq.notifies():
             pass
-        return statuses == [ExecStatus.COMMAND_OK]
+        return statuses in ([ExecStatus.COMMAND_OK], [ExecStatus.TUPLES_OK])
+
+
+class _PoolerClient(_Session):
+    """A connection to a pooler in transaction mode."""
+
+    #: Only a test. DISCARD ALL would reset a session that other clients use.
+    _RESET = b"SELECT"
+
+    def __init__(self, connection: psycopg.Connection[Any], params: dict[str, Any]) -> None:
+        super().__init__(connection, params)
+        self._remembered = self._read_remembered()
+
+    def can_reset(self, wrapper: BaseDatabaseWrapper) -> bool:
+        """Return whether the job has left the session alone."""
+        has_changed = getattr(wrapper, "pgjobs_changed_session", None) is self.connection
+        return not has_changed and self._read_remembered() == self._remembered
+
+    def start_reset(self) -> None:
+        """Send nothing."""
+        self._replace_connection()
+
+    def finish_reset(self) -> bool:
+        """Return whether the pooler is still there."""
+        # This raises if it has closed the connection.
+        self.connection.pgconn.consume_input()
+        return self._is_alive()
+
+    def _read_remembered(self) -> list[str | None]:
+        return [self.connection.info.parameter_status(name) for name in _REMEMBERED]
 
 
 class _IdleSessions:
@@ -173,8 +225,9 @@ class _IdleSessions:
             session = self._by_alias[alias].pop()
         except IndexError:
             return None
-        if session.params == params and session.finish_reset():
-            return session
+        with suppress(psycopg.OperationalError):
+            if session.params == params and session.finish_reset():
+                return session
         # The caller opens a new session, so close this one to keep at most one per thread.
         session.close()
         return None
@@ -226,7 +279,9 @@ class _Driver:
     def connect(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
         """Like ``psycopg.connect``, but reuse an idle session if there is one."""
         self.session = None
-        if args or _idle.watch is None or not self._can_reset:
+        # A new psycopg connection would use the names of prepared statements again.
+        is_pooled = is_in_transaction_mode(self._alias) and params.get("prepare_threshold") is None
+        if args or _idle.watch is None or not (self._can_reset or is_pooled):
             return self._open(*args, **params)
         if session := _idle.take(self._alias, params):
             self.session = session
@@ -234,14 +289,17 @@ class _Driver:
                 watch_connection(session.connection, self._alias)
             return session.connection
         connection = self._open(**params)
+        # A subclass or a tracing library's proxy would be lost in a reset.
+        is_plain = type(connection) is psycopg.Connection
         try:
-            # A subclass or a tracing library's proxy would be lost in a reset.
-            self._can_reset = type(connection) is psycopg.Connection and _can_reset(connection)
+            self._can_reset = is_plain and self._can_reset and _can_reset(connection)
         except BaseException:
             connection.close()
             raise
         if self._can_reset:
             self.session = _Session(connection, params)
+        elif is_plain and is_pooled:
+            self.session = _PoolerClient(connection, params)
         return connection
 
     def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
@@ -317,7 +375,7 @@ def recycle_session(wrapper: BaseDatabaseWrapper) -> bool:
         # Reuse was forbidden, or Django no longer uses this session.
         return False
     is_in_transaction = session.connection.pgconn.transaction_status != TransactionStatus.IDLE
-    if is_in_transaction or monotonic() >= session.expires_at:
+    if is_in_transaction or monotonic() >= session.expires_at or not session.can_reset(wrapper):
         return False
     try:
         session.start_reset()

@@ -16,6 +16,8 @@ from psycopg.rows import dict_row
 from psycopg.sql import SQL
 from psycopg.types.string import TextLoader
 
+from django_pgjobs.store.connections import poolers
+from django_pgjobs.store.connections.sessions import connect
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.run.connections import reuse as connection_reuse
 from django_pgjobs.worker.run.connections.reuse import (
@@ -439,4 +441,70 @@ def test_nothing_is_reset_through_a_pooler(pooled_url, database, new_slot):
         for _ in range(2):
             result(run(session))
 
+        assert other_client.execute("EXECUTE other").fetchone() == (1,)
+
+
+@pytest.fixture
+def behind_pooler(pooler, database, new_slot, monkeypatch):
+    """Return a function that starts a slot behind a pooler, which a worker has probed."""
+    for name, empty in [("_is_shared", {}), ("_pooled", set())]:
+        monkeypatch.setattr(poolers, name, empty)
+    with ExitStack() as stack:
+
+        def behind_pooler(mode="transaction", **options):
+            running = stack.enter_context(pooler(4, pool_mode=mode))
+            database(PORT=running.port, OPTIONS=options)
+            connect("default", "test").close()
+            return new_slot()
+
+        yield behind_pooler
+
+
+def client():
+    """Return the process id that the pooler has made up for this client."""
+    connection.ensure_connection()
+    return connection.connection.info.backend_pid
+
+
+@pytest.mark.parametrize(
+    ("mode", "options", "is_kept"),
+    [
+        ("transaction", {}, True),
+        ("session", {}, False),
+        ("transaction", {"prepare_threshold": 99}, False),
+    ],
+)
+def test_a_connection_is_kept_only_if_its_pooler_shares_sessions(
+    behind_pooler, mode, options, is_kept
+):
+    run = behind_pooler(mode, **options)
+
+    assert (result(run(client)) == result(run(client))) is is_kept
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda: query("SET work_mem = '7MB'"),
+        lambda: connection.connection.execute("SET DateStyle = 'ISO, DMY'"),
+    ],
+    ids=["seen by the monitor", "remembered by the pooler"],
+)
+def test_a_job_that_sets_a_parameter_forfeits_its_connection_to_a_pooler(behind_pooler, change):
+    run = behind_pooler()
+
+    before = result(run(lambda: [client(), change()][0]))
+
+    assert result(run(client)) != before
+
+
+def test_a_connection_to_a_pooler_is_tested_without_a_reset(behind_pooler, monkeypatch):
+    run = behind_pooler()
+    monkeypatch.setattr(connection_reuse, "_TRUSTED_FOR", 0.0)
+    before = result(run(client))
+
+    with psycopg.connect(**connection.get_connection_params(), autocommit=True) as other_client:
+        other_client.execute("PREPARE other AS SELECT 1")
+
+        assert result(run(client)) == before
         assert other_client.execute("EXECUTE other").fetchone() == (1,)
