@@ -24,7 +24,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.mail import get_connection
 from django.core.mail.backends import smtp
 from django.db import connections
-from django.db.models import Func
 from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
@@ -39,6 +38,7 @@ from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB, UNCONFIRMED_MAIL
 from ..store.execute import JobId
 from ..store.history import read_lifetimes
+from ..store.mail import delete_mail_content
 from .options import read_limits
 from .replies import (
     FINGERPRINTS,
@@ -146,9 +146,7 @@ def send_email(
                 # Blame this one message, so that the circuit breaker doesn't count the error.
                 blame(error, Fault.EVENT)
             raise
-    # Delete the content from the job's arguments, unless the job has been claimed again.
-    row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
-    row.update(payload=Func("payload", template="%(expressions)s - 'content'"))
+    delete_mail_content(connections[context.database], context.id, context.claims)
     if not is_sent:
         raise Cancel("The backend skipped this email on purpose.")
 

@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from .execute import (
+    Call,
     Executor,
     FenceToken,
     JobId,
@@ -158,8 +159,12 @@ def claim_jobs(
     return claim
 
 
-def claim_jobs_of_tenant(
-    connection: Executor,
+def claim_jobs_of_tenant(connection: Executor, **arguments: Any) -> Claim:
+    """Make the claim of ``claim_jobs_of_tenant_call``."""
+    return read_tenant_claim(run(connection, *claim_jobs_of_tenant_call(**arguments), binary=True))
+
+
+def claim_jobs_of_tenant_call(
     *,
     queue: str,
     tenant_id: int,
@@ -168,13 +173,13 @@ def claim_jobs_of_tenant(
     lease: timedelta,
     only_alone: bool = False,
     now: datetime | None = None,
-) -> Claim:
-    """Claim up to ``limit`` jobs of one tenant, without a walk over the others.
+) -> Call:
+    """Return a claim of up to ``limit`` jobs of one tenant, without a walk over the others.
 
     The tenant is usually the only one that had work at the previous claim. With ``only_alone``,
     nothing is claimed if another tenant has pending jobs too.
     """
-    params = {
+    return "claim/claim_jobs_of_tenant", {
         "queue": queue,
         "tenant_id": tenant_id,
         "only_alone": only_alone,
@@ -183,8 +188,10 @@ def claim_jobs_of_tenant(
         "lease": lease,
         "now": now,
     }
-    # If another tenant is now the only one with pending jobs, the statement serves that one.
-    rows = run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
+
+
+def read_tenant_claim(rows: Iterable[tuple[Any, ...]]) -> Claim:
+    """Return the claim that claim_jobs_of_tenant has made, maybe for another sole tenant."""
     jobs, summary = _split_claim_rows(rows)
     served_tenant, is_alone, is_capped, is_drained, next_due = summary
     return Claim(

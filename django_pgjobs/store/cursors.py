@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from .execute import Executor, fetch_values, run
+from .execute import Executor, fetch_values, is_in_transaction, run
 from .handlers import has_transaction, recheck_job
 
 
@@ -14,7 +14,8 @@ def take_cursor(connection: Executor, job_id: int, fence_token: int) -> Sequence
 
     Return ``[(cursor, key_order)]``, with None if none was saved, or ``[]`` if the lease is lost.
     """
-    params = {"job_id": job_id, "fence_token": fence_token}
+    is_alone = not is_in_transaction(connection)
+    params = {"job_id": job_id, "fence_token": fence_token, "is_alone": is_alone}
     return run(connection, "finish/take_cursor", params)
 
 

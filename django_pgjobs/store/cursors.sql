@@ -2,8 +2,10 @@
 --
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
+-- is_alone     boolean  the caller has no transaction open
 --
 -- Waits for an earlier attempt that has advanced the cursor but not committed, as its work may still count.
+-- A crash may undo this write, because it also ends that attempt's transaction.
 --
 -- Returns `cursor` (JSON text; null before the first save) and its `key_order`, or no row if the lease is lost.
 -- Locks   the row of job_cursors, until commit.
@@ -14,6 +16,7 @@ SELECT jobs_active.id,
 FROM jobs_active
 WHERE jobs_active.id = %(job_id)s::bigint
     AND jobs_active.fence_token = %(fence_token)s::bigint
+    AND @commits_without_waiting_if(%(is_alone)s::boolean)
 ON CONFLICT (job_id) DO UPDATE
 SET fence_token = excluded.fence_token
 WHERE kept.fence_token <= excluded.fence_token

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from hashlib import sha256
 from typing import Any, NewType, Protocol, TypeVar, cast
@@ -35,6 +35,12 @@ FenceToken = NewType("FenceToken", int)
 WorkerId = NewType("WorkerId", str)
 
 Row = TypeVar("Row")
+
+#: The name of a statement, and its parameters.
+Call = tuple[str, Mapping[str, Any]]
+
+#: A function like ``run``, which may send further statements in the same round trip.
+Send = Callable[[Any, str, Mapping[str, Any]], list[tuple[Any, ...]]]
 
 
 def read_statements() -> None:
@@ -80,11 +86,17 @@ def is_in_transaction(connection: Executor) -> bool:
 
 
 def run(
-    connection: Executor, name: str, params: Mapping[str, Any], *, binary: bool = False
+    connection: Executor,
+    name: str,
+    params: Mapping[str, Any],
+    *,
+    binary: bool = False,
+    cursor_class: type[NumberedCursor] = NumberedCursor,
 ) -> list[tuple[Any, ...]]:
     """Execute the statement ``name`` and return its rows as tuples.
 
     ``binary`` uses the faster wire format on a direct session. It doesn't support enum columns.
+    ``cursor_class`` applies to Django's connections.
     """
     # Exactly this class is a worker's or maintenance's connection with its own server session. It
     # keeps a cursor for each statement. Its subclasses are the connections through a pooler.
@@ -93,7 +105,7 @@ def run(
         result = reused_cursor.execute(statement(name), params, binary=binary).fetchall()
         connection.idle_cursors[name] = reused_cursor
         return result
-    with noting_failure(connection), open_cursor(connection) as cursor:
+    with noting_failure(connection), open_cursor(connection, cursor_class) as cursor:
         _send(cursor, _text(connection, name, params), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
@@ -130,20 +142,12 @@ def run_insert(connection: Executor, name: str, params: Mapping[str, Any]) -> tu
     return row
 
 
-def run_after_lock(
-    connection: psycopg.Connection[Any],
-    lock: tuple[str, Mapping[str, Any]],
-    name: str,
-    params: Mapping[str, Any],
-) -> list[tuple[Any, ...]]:
-    """Like ``run``, in a snapshot that is taken after the statement ``lock`` has its locks.
+def run_together(connection: psycopg.Connection[Any], *calls: Call) -> list[list[tuple[Any, ...]]]:
+    """Execute statements in one transaction and one round trip, and return the rows of each.
 
-    Both share a transaction and a round trip.
+    Each takes its snapshot after the previous one has ended, and so has got its locks.
     """
-    lock_name, lock_params = lock
-    statements = [(statement(lock_name), lock_params), (statement(name), params)]
-    _, rows = execute_together(connection, statements)
-    return rows
+    return execute_together(connection, [(statement(name), params) for name, params in calls])
 
 
 def fetch_rows(
@@ -268,13 +272,13 @@ def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:
         cursor.execute(text, params)
 
 
-def open_cursor(connection: Executor) -> Any:
+def open_cursor(connection: Executor, cursor_class: type[NumberedCursor] = NumberedCursor) -> Any:
     """Return a cursor that binds values on the server, except through a pooler."""
     # A NumberedCursor sends $1, $2 and so on in the text, and the values separately.
     if type(connection) is BoundedConnection:
         return NumberedCursor(connection)
     if isinstance(connection, BaseDatabaseWrapper):
-        with using_cursor_class(connection, NumberedCursor):
+        with using_cursor_class(connection, cursor_class):
             return connection.cursor()
     return connection.cursor()
 

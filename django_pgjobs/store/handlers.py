@@ -12,7 +12,7 @@ query or holds its locks.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from datetime import timedelta
@@ -25,6 +25,7 @@ from psycopg.pq import TransactionStatus
 
 from .connections.hidden_values import using_cursor_class
 from .connections.pipelines import PrefacedCursor, can_pipeline
+from .connections.placeholders import NumberedCursor
 from .connections.poolers import is_behind_pooler
 from .connections.sessions import IDLE_IN_TRANSACTION, connect_separately
 from .connections.stateless import UNUSABLE_FUNCTION, warn_of_unusable_function
@@ -81,6 +82,25 @@ class _BeginRecordCursor(PrefacedCursor):
     preface = _BEGIN_RECORD
 
 
+def _begin_record_soon(wrapper: BaseDatabaseWrapper) -> type[NumberedCursor]:
+    """Return a cursor class that begins the record with its statement, or else begin it now."""
+    raw = wrapper.connection
+    # If the handler has run no query, psycopg has yet to send BEGIN.
+    has_begun = raw is not None and raw.info.transaction_status == TransactionStatus.INTRANS
+    # Django's query log can't show a pipeline.
+    if has_begun and _is_in_worker(wrapper) and can_pipeline() and not wrapper.queries_logged:
+        return _BeginRecordCursor
+    begin_record(wrapper)
+    return NumberedCursor
+
+
+def run_as_record(
+    connection: BaseDatabaseWrapper, name: str, params: Mapping[str, Any]
+) -> list[tuple[Any, ...]]:
+    """Like ``begin_record`` and then ``run``, in one round trip if possible."""
+    return run(connection, name, params, cursor_class=_begin_record_soon(connection))
+
+
 @dataclass(slots=True)
 class SuccessRecorder:
     """Records an atomic job's success in its handler's transaction.
@@ -123,10 +143,7 @@ class SuccessRecorder:
         """Return one of Django's cursors, so that execute wrappers see the statement."""
         if not self._has_begun:
             self._has_begun = True
-            if self._can_pipeline():
-                with using_cursor_class(self.connection, _BeginRecordCursor):
-                    return self.connection.cursor()
-            begin_record(self.connection)
+            return open_cursor(self.connection, _begin_record_soon(self.connection))
         return open_cursor(self.connection)
 
     def transaction(self) -> AbstractContextManager[None]:
@@ -136,18 +153,6 @@ class SuccessRecorder:
     def undo(self) -> None:
         """Roll back our writes after an error, and keep the handler's."""
         self.connection.savepoint_rollback(_SAVEPOINT)
-
-    def _can_pipeline(self) -> bool:
-        """Return whether ``_BEGIN_RECORD`` can be sent together with the first statement."""
-        wrapper = self.connection
-        raw = wrapper.connection
-        if not _is_in_worker(wrapper) or not can_pipeline():
-            return False
-        # Django's query log can't show a pipeline.
-        if wrapper.queries_logged:
-            return False
-        # If the handler has run no query, psycopg has yet to send BEGIN.
-        return raw is not None and raw.info.transaction_status == TransactionStatus.INTRANS
 
 
 @contextmanager

@@ -220,6 +220,7 @@ class ClaimedJob:
         has_key: It has a unique key, so its handler may enqueue a duplicate of it.
         is_capped: Its tenant has a cap, so another job can start when this attempt ends.
         gates: The gates that the end of this attempt can open: its limits, its group, and itself.
+        handed: The gates at which a handoff has admitted it already, each with its cost.
         payments: What it has spent of rate limits, which is refunded if it doesn't start.
         breaker: Its circuit breaker, if that is a keyed one.
         is_watched: The keyed breaker counts successes too, not only failures.
@@ -254,6 +255,7 @@ class ClaimedJob:
     _: KW_ONLY
     is_capped: bool = False
     gates: Sequence[str] = ()
+    handed: Sequence[tuple[str, int]] = ()
     payments: Sequence[RateLimitPayment] = ()
     breaker: str | None = None
     is_watched: bool = False

@@ -70,3 +70,21 @@ SELECT email.id,
         ELSE email.is_cancelled
     END AS is_withdrawn
 FROM email
+
+
+-- handlers/delete_mail_content: delete the content from the arguments of an email that was delivered or skipped.
+--
+-- id        bigint
+-- claims    int      of the attempt. If the job has been claimed again, nothing changes.
+-- is_alone  boolean  the caller has no transaction open
+--
+-- A crash that undoes this also undoes the job's outcome, so that the next attempt repeats it.
+--
+-- Returns nothing.
+-- Locks   the job's row, waiting, until commit.
+-- Index   jobs_active_pkey
+UPDATE jobs_active
+SET payload = jobs_active.payload - 'content'
+WHERE jobs_active.id = %(id)s::bigint
+    AND jobs_active.claims = %(claims)s::integer
+    AND @commits_without_waiting_if(%(is_alone)s::boolean)

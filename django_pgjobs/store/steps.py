@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from .execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
+from .execute import Executor, JobId, Send, execute, fetch_rows, fetch_value, fetch_values, run
 from .handlers import has_transaction, recheck_job
 
 #: The kind of a row that holds the answer of ``context.patched()``.
@@ -153,7 +153,13 @@ def find_jobs_with_steps(connection: Executor, ids: Sequence[JobId]) -> list[Job
 
 
 def save_step(
-    connection: Executor, job_id: int, fence_token: int, step: Step, duration: timedelta
+    connection: Executor,
+    job_id: int,
+    fence_token: int,
+    step: Step,
+    duration: timedelta,
+    *,
+    send: Send = run,
 ) -> SavedStep | None:
     """Record a finished step; return None if the lease is lost."""
     params = _step_params(job_id, fence_token, step) | {
@@ -166,7 +172,7 @@ def save_step(
         "unsuccessful": step.unsuccessful,
         "backoff": _seconds(step.time_left) if step.error else None,
     }
-    rows = run(connection, "steps/save_step", params)
+    rows = send(connection, "steps/save_step", params)
     if not rows:
         return None
     ((cancel_requested, has_failures, keeps_snapshot),) = rows

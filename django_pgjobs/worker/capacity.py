@@ -30,6 +30,14 @@ SPARE: Final = "spare"
 #: too little to hold back jobs that another worker could run.
 PREFETCH_SECONDS: Final = 0.075
 
+#: If claims are slow, prefetching covers this many of them instead. A freed slot waits for up to
+#: four commits: the write in progress and its own, and likewise two claims. And a claim is due
+#: only when half of the prefetched jobs are used up.
+_PREFETCH_COMMITS: Final = 8
+
+#: The time of a claim of up to this many jobs is mostly its round trip and its commit.
+_SMALL_CLAIM: Final = 50
+
 #: Seconds that prefetched jobs may wait behind slow handlers before they are requeued for another
 #: worker. Much longer than PREFETCH_SECONDS, because on a busy machine any job can be slow.
 MAX_PREFETCH_WAIT: Final = 1.0
@@ -76,7 +84,9 @@ class RunTime:
         self.seconds = max(self.seconds or 0.0, seconds)
 
 
-def prefetch_target(concurrency: int, seconds: float | None) -> int:
+def prefetch_target(
+    concurrency: int, seconds: float | None, horizon: float = PREFETCH_SECONDS
+) -> int:
     """Return how many jobs to have in flight, including running ones, at this average run time.
 
     Nothing is prefetched while the run time is unknown, or if it is so long that prefetched jobs
@@ -84,7 +94,7 @@ def prefetch_target(concurrency: int, seconds: float | None) -> int:
     """
     if seconds is None or seconds >= MAX_PREFETCH_WAIT:
         return concurrency
-    ahead = concurrency * PREFETCH_SECONDS / max(seconds, 1e-6)
+    ahead = concurrency * horizon / max(seconds, 1e-6)
     return int(min(concurrency + ahead, max(MAX_IN_FLIGHT, concurrency)))
 
 
@@ -133,6 +143,7 @@ class PoolLoad:
         work: The expected total run time of those jobs, in seconds. See ``expected_work``.
         taken: How many slots those jobs would keep busy: one for each ``jobs_per_slot`` of them.
         last_progress_at: When a job last started without waiting, or finished.
+        horizon: How many seconds of work to prefetch.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
         shrunk_for: The worker's memory in bytes, if that has made the pool smaller, or else 0.
@@ -147,6 +158,7 @@ class PoolLoad:
     taken: float = 0.0
     last_progress_at: float = 0.0
     prefetches: bool = True
+    horizon: float = PREFETCH_SECONDS
     payload_bytes: int = 1
     claimed_at: float = 0.0
     shrunk_for: int = 0
@@ -210,8 +222,8 @@ class PoolLoad:
 
     @property
     def is_stalled(self) -> bool:
-        """True if the pool is full, and no job has started or ended for ``PREFETCH_SECONDS``."""
-        return not self.free and monotonic() - self.last_progress_at > PREFETCH_SECONDS
+        """True if the pool is full, and no job has started or ended within its horizon."""
+        return not self.free and monotonic() - self.last_progress_at > self.horizon
 
     @property
     def may_prefetch(self) -> bool:
@@ -264,7 +276,7 @@ class PoolLoad:
         max_in_flight = self.size
         if self.prefetches:
             max_in_flight += _PREFETCH_BYTES // self.payload_bytes
-        return min(prefetch_target(self.size, seconds), max_in_flight)
+        return min(prefetch_target(self.size, seconds, self.horizon), max_in_flight)
 
     def _refill_below(self, target: int) -> int:
         """Return the number of jobs in flight below which the next claim is due."""
@@ -360,6 +372,13 @@ class Capacity:
     def running(self) -> int:
         """How many slots are in use, in all pools."""
         return sum(load.size - load.free for load in self.loads.values())
+
+    def note_claim_time(self, seconds: float, *, jobs: int) -> None:
+        """Prefetch more after several slow, small claims in a row, and less after a fast one."""
+        growth = 1.25 if jobs <= _SMALL_CLAIM else 1.0
+        for load in self.loads.values():
+            needed = min(_PREFETCH_COMMITS * seconds, load.horizon * growth, MAX_PREFETCH_WAIT / 4)
+            load.horizon = max(PREFETCH_SECONDS, needed)
 
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``."""

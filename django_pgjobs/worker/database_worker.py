@@ -28,6 +28,7 @@ from ..store.finish import AttemptOutcome
 from .attempts import Attempt, AttemptsInFlight, build_context
 from .capacity import SPARE, Capacity, ShardRoundRobin, find_slow_surplus
 from .claim.admission import Admission
+from .claim.chores import OrphanedClaims
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
@@ -37,6 +38,7 @@ from .claim.refused_jobs import RefusedJobStager
 from .claim.served_queues import choose_queues, find_excluded_queues
 from .declarations import Declarations
 from .finish.finisher import Finisher
+from .finish.handoffs import Handoffs
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
 from .finish.outcome_counter import OutcomeCounter
@@ -105,10 +107,12 @@ class DatabaseWorker:
         self.order = self._new_order(registry)
         self.outcome_counter = OutcomeCounter(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
+        context = self._new_claim_context()
+        self._handoffs = Handoffs(context, self.unblocker, OrphanedClaims(worker.id, settings))
         self.finisher = self._new_finisher(registry)
         self._sink = self._new_sink()
         self.admission = self._new_admission(registry)
-        self.claimer = self._new_claimer(registry)
+        self.claimer = self._new_claimer(context, registry)
         self._listener = self._new_listener()
         self.heartbeat = self._new_heartbeat()
 
@@ -151,6 +155,7 @@ class DatabaseWorker:
             outcome_counter=self.outcome_counter,
             measurements=self._measurements,
             unblocker=self.unblocker,
+            handoffs=self._handoffs,
             registry=registry,
         )
 
@@ -229,13 +234,12 @@ class DatabaseWorker:
         names_to_keep = {name for name in names if self._chunks.size_of(name)}
         return find_slow_surplus(jobs, loads, names_to_keep)
 
-    def _new_claimer(self, registry: Registry) -> Claimer:
+    def _new_claim_context(self) -> ClaimContext:
         worker = self._worker
-        settings = self._settings
-        context = ClaimContext(
+        return ClaimContext(
             session=self._new_claim_session(),
             worker_id=worker.id,
-            settings=settings,
+            settings=self._settings,
             options=worker.options,
             order=self.order,
             in_flight=self.in_flight,
@@ -248,6 +252,9 @@ class DatabaseWorker:
             stopping=worker.stopping,
             random=worker.random,
         )
+
+    def _new_claimer(self, context: ClaimContext, registry: Registry) -> Claimer:
+        worker = self._worker
         poller = Poller(
             context, discovers_queues=worker.options.queues is None, excluded=self._excluded_queues
         )
@@ -256,6 +263,7 @@ class DatabaseWorker:
             refused_job_stager=RefusedJobStager(poller, registry),
             chunks=self._chunks,
             admission=self.admission,
+            handoffs=self._handoffs,
             outcome_counter=self.outcome_counter,
             measurements=self._measurements,
             start=self._start_jobs,

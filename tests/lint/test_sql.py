@@ -146,7 +146,7 @@ def test_one_function_beside_it_executes_it_under_its_own_name(file):
     # Others put several statements into one transaction.
     alone = [function.name for _, function, names in callers if names == {file.name}]
 
-    assert alone in ([file.stem], [])
+    assert alone in ([file.stem], [f"{file.stem}_call"], [])
     assert file.path in (module.with_suffix(".sql"), module.with_name(f"{file.stem}.sql"))
 
 

@@ -70,7 +70,8 @@ def once():
 
 
 def limit():
-    labels = ["first", "second"]
+    # The second job hands its permit to the third.
+    labels = ["first", "second", "third"]
     for label in labels:
         jobs.limited.enqueue(label=label)
     return [Expected(label) for label in labels]
@@ -79,7 +80,12 @@ def limit():
 def group():
     jobs.grouped.enqueue(label="first", key=1)
     jobs.grouped.enqueue(label="second", key=1)
-    return [Expected("first"), Expected("second", after="first")]
+    jobs.grouped.enqueue(label="third", key=1)
+    return [
+        Expected("first"),
+        Expected("second", after="first"),
+        Expected("third", after="second"),
+    ]
 
 
 def batch():

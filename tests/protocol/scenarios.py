@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import psycopg
@@ -35,6 +36,7 @@ from django_pgjobs.store.gates.dependencies import (
     hold_cancellations,
     hold_jobs,
 )
+from django_pgjobs.store.gates.handoffs import hand_off
 from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
@@ -220,6 +222,26 @@ def completing_first(connection, env):
     return calls.complete(connection, env["jobs"][0])
 
 
+def handing_off(connection, env):
+    job = env["jobs"][0]
+    ended = SimpleNamespace(
+        id=job.id,
+        tenant_id=0,
+        job_name=job.job_name,
+        queue_name=job.queue_name,
+        gates=[env["gate"]],
+    )
+
+    def send(connection, *completion):
+        handoff = hand_off(connection, completion, [ended], worker_id=A, limit=1, lease=MINUTE)
+        env["handed"] = any(claimed.handed for claimed in handoff.claimed)
+        return handoff.completed
+
+    success = Success(job.id, job.fence_token, None)
+    finish.complete_jobs(connection, [success], worker_id=job.locked_by, send=send)
+    return env["handed"]
+
+
 def ending_parent(index: int):
     def end(connection, env):
         job = env["jobs"][index]
@@ -322,6 +344,8 @@ ASK_A, ASK_B, ASK_C = (
 )
 JOIN = Operation("join", [unblocking_delayed, claiming_delayed, asking(1)], is_atomic=False)
 END_FIRST = Operation("end", [completing_first, opening], is_atomic=False)
+HAND_OFF = Operation("hand off", [handing_off], is_atomic=False)
+HAND_OFF_AND_OPEN = Operation("hand off", [handing_off, opening], is_atomic=False)
 WAIT = Operation("wait", [asking(2), stepping_aside(2), opening], is_atomic=False)
 WAIT_BLINDLY = Operation("wait", [asking(2), stepping_aside(2)], is_atomic=False)
 END_A, END_B = (
@@ -458,6 +482,18 @@ def one_inside(prepare):
         return env
 
     return enter
+
+
+def one_in_line(prepare):
+    """The first job has started, and the second is blocked behind it."""
+
+    def block(connection) -> dict[str, Any]:
+        env = one_inside(prepare)(connection)
+        assert not asking(1)(connection, env)
+        stepping_aside(1)(connection, env)
+        return env
+
+    return block
 
 
 def reissued_token(connection) -> dict[str, Any]:
@@ -633,6 +669,12 @@ def nobody_waits_in_vain(connection, env, results):
     assert count(connection, "jobs_active", "held_by IS NOT NULL") == 0, results
 
 
+def at_most_one_begins(connection, env, results):
+    """Without the unblocking that follows a handoff, as when its worker is killed."""
+    assert not (results["hand off"] and results["ask c"]), results
+    assert count(connection, "jobs_completed") == 1
+
+
 def both_run_again(connection, env, results):
     """The parent, and what waits for it."""
     parent, child = env["family"]
@@ -672,6 +714,24 @@ SCENARIOS = [
         "one of a group ends while the next is blocked",
         one_inside(in_a_group),
         [END_FIRST, WAIT],
+        nobody_waits_in_vain,
+    ),
+    Scenario(
+        "a limit is handed off while another asks",
+        one_in_line(at_a_limit),
+        [HAND_OFF, ASK_C],
+        at_most_one_begins,
+    ),
+    Scenario(
+        "a group is handed off while another asks",
+        one_in_line(in_a_group),
+        [HAND_OFF, ASK_C],
+        at_most_one_begins,
+    ),
+    Scenario(
+        "a group is handed off while the next is blocked",
+        one_inside(in_a_group),
+        [HAND_OFF_AND_OPEN, WAIT],
         nobody_waits_in_vain,
     ),
     Scenario("two take a free key", lambda connection: {}, [TAKE_A, TAKE_B], one_takes_it),

@@ -37,16 +37,15 @@ from django_pgjobs.store.maintenance.upkeep import (
 )
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
 from django_pgjobs.worker.capacity import PoolLoad
-from django_pgjobs.worker.finish.finisher import Finisher
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
 from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
-from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
 from tests.factories import WORKER
 from tests.fixtures.workers import wait_until
 from tests.invariants import check_invariants
 from tests.store.calls import BACKOFF, claim_jobs
+from tests.worker.finishing import new_finisher
 
 PAST = timedelta(seconds=-1)
 MINUTE = timedelta(minutes=1)
@@ -80,17 +79,7 @@ class TestFinisher:
     @pytest.fixture
     def finisher(self, session, load):
         in_flight = AttemptsInFlight({"threads": load})
-        finisher = Finisher(
-            session=session,
-            worker_id=WORKER,
-            in_flight=in_flight,
-            backoff_base=MINUTE,
-            backoff_cap=MINUTE,
-            random=Random(1),
-            outcome_counter=OutcomeCounter(Registry(), WORKER),
-            measurements=Measurements(),
-            unblocker=Unblocker(lambda queue: 0, listen=False),
-        )
+        finisher = new_finisher(in_flight, session)
         finisher.in_flight = in_flight
         yield finisher
         finisher.stop(timeout=60)

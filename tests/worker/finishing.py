@@ -19,6 +19,11 @@ from django_pgjobs.worker.unblocker import Unblocker
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs
 
+#: For a finisher without a claimer.
+NO_HANDOFFS = SimpleNamespace(
+    is_expected=lambda ended: False, note_end=lambda ended, queues: bool(queues)
+)
+
 
 def new_finisher(in_flight, session):
     return Finisher(
@@ -31,6 +36,7 @@ def new_finisher(in_flight, session):
         outcome_counter=OutcomeCounter(Registry(), WORKER),
         measurements=Measurements(),
         unblocker=Unblocker(lambda queue: 0, listen=False),
+        handoffs=NO_HANDOFFS,
     )
 
 

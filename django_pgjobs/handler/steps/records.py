@@ -26,7 +26,8 @@ from ...arguments.payloads import encode
 from ...exceptions import LeaseLost
 from ...outcomes import ERRORS_AND_OUTCOMES, Suspended
 from ...store.cursors import take_cursor
-from ...store.handlers import begin_record, skip_on_serialization_failure
+from ...store.execute import Send, run
+from ...store.handlers import run_as_record, skip_on_serialization_failure
 from ...store.outages import is_unavailable
 from ...store.step_marks import open_step
 from ...store.steps import PATCH, Step, is_breaker_open, read_steps, reset_attempts, save_step
@@ -129,9 +130,7 @@ class Records:
                 text = project.call(function) if project else function()
                 step = replace(step, result=self._encrypt(step, text))
                 handler_transaction.note_returned()
-                # Prepare the rest of the handler's transaction for our own write.
-                begin_record(self.connection)
-                self._save(step, started)
+                self._save(step, started, send=run_as_record)
         except ERRORS_AND_OUTCOMES as error:
             # If the project's writes may have been committed, the handler must not take the step
             # for failed. A replay finds it either recorded or marked.
@@ -260,7 +259,7 @@ class Records:
         ):
             raise self.lost()
 
-    def _save(self, step: Step, started: float | None) -> None:
+    def _save(self, step: Step, started: float | None, *, send: Send = run) -> None:
         """Write a step. If it has an outcome, give the job its full ``max_attempts`` again."""
         connection = self.connection
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
@@ -272,7 +271,7 @@ class Records:
         # transaction, so that a crash can't separate them.
         needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
         with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():
-            saved = save_step(connection, self.job_id, self.fence_token, step, duration)
+            saved = save_step(connection, self.job_id, self.fence_token, step, duration, send=send)
             if saved is None:
                 raise self.lost()
             self.is_cancel_requested = saved.cancel_requested

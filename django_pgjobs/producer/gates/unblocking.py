@@ -7,7 +7,7 @@ this at any time, and may die halfway: the maintenance process rechecks the gate
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -72,15 +72,8 @@ def unblock_at_gates(connection: Executor, gates: Mapping[str, int]) -> Unblocke
     checked_limits = unblock_limits(connection, limits, site_share=SITE_SHARE) if limits else []
     queues = Counter(queue for limit in checked_limits for queue in limit.queues)
 
-    # A limit moves on to the next tenant only when a job starts, and a paused job never starts.
-    # So unblock a paused tenant's jobs to get them out of the line, and check the limit again.
-    paused_tenants = {
-        limit.gate: limit.paused_tenant
-        for limit in checked_limits
-        if limit.paused_tenant is not None
-    }
-    if paused_tenants:
-        queues.update(unblock_stalled(connection, paused_tenants, limit=_PAUSED_AT_MOST))
+    if paused_tenants := _find_paused_tenants(checked_limits):
+        queues.update(unblock_paused_tenants(connection, checked_limits))
         rechecked_limits = unblock_limits(connection, paused_tenants)
         queues.update(queue for limit in rechecked_limits for queue in limit.queues)
         other_limits = [limit for limit in checked_limits if limit.gate not in paused_tenants]
@@ -91,6 +84,19 @@ def unblock_at_gates(connection: Executor, gates: Mapping[str, int]) -> Unblocke
     if parent_gates:
         queues.update(unblock_dependents(connection, parent_gates))
     return Unblocked(queues, checked_limits)
+
+
+def unblock_paused_tenants(connection: Executor, limits: Sequence[UnblockedLimit]) -> list[str]:
+    """Take paused tenants' jobs out of the lines. The caller then checks these limits again.
+
+    A limit moves on to the next tenant only when a job starts, and a paused job never starts.
+    """
+    tenants = _find_paused_tenants(limits)
+    return unblock_stalled(connection, tenants, limit=_PAUSED_AT_MOST) if tenants else []
+
+
+def _find_paused_tenants(limits: Sequence[UnblockedLimit]) -> dict[str, int]:
+    return {limit.gate: limit.paused_tenant for limit in limits if limit.paused_tenant is not None}
 
 
 def cancel_superseded(

@@ -13,7 +13,7 @@ for a time.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
@@ -22,13 +22,14 @@ import psycopg
 
 from ..connections.placeholders import bigints
 from ..execute import (
+    Call,
     Executor,
     FenceToken,
     JobId,
     WorkerId,
     execute,
     fetch_values,
-    run_after_lock,
+    run_together,
 )
 from ..finish import UnsuccessfulEnding
 from ..job_rows import RateLimitPayment
@@ -112,16 +113,15 @@ def admit_by_limits(
     snapshot after the first has the lock, which is what makes limits strict. ``timeout`` bounds
     the wait for a lock. Only tests pass ``now``.
     """
-    lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
-    rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))
+    lock = lock_gates_call((entry.gate for entry in entries), timeout)
+    _, rows = run_together(connection, lock, take_permits_call(entries, now=now))
     entries_by_job_and_gate = {(entry.id, entry.gate): entry for entry in entries}
     refusals = []
-    # Each row is either a refusal or, if it has ``paid_at``, an admitted job's payment to a rate.
-    for job_id, gate, cost, has_row, paid_at in rows:
-        if paid_at is None:
+    for job_id, gate, cost, has_row, is_admitted, paid_at, uses in rows:
+        if not is_admitted:
             refusals.append(Refusal(job_id, gate, cost, has_row))
-        else:
-            entries_by_job_and_gate[job_id, gate].payment = RateLimitPayment(gate, paid_at, cost)
+        elif paid_at is not None:
+            entries_by_job_and_gate[job_id, gate].payment = RateLimitPayment(gate, paid_at, uses)
     return refusals
 
 
@@ -133,8 +133,8 @@ def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[RateLimi
         "paid_ats": [payment.paid_at for payment in payments],
         "uses": bigints(payment.uses for payment in payments),
     }
-    lock = ("gates/lock_gates", _lock_params(gates, _REFUND_LOCK_TIMEOUT))
-    run_after_lock(connection, lock, "gates/refund_uses", params)
+    lock = lock_gates_call(gates, _REFUND_LOCK_TIMEOUT)
+    run_together(connection, lock, ("gates/refund_uses", params))
 
 
 def skip_tenants(
@@ -146,9 +146,9 @@ def skip_tenants(
     """
     ids = bigints(job_id for job_id, _ in unused)
     gates = [gate for _, gate in unused]
-    lock = ("gates/lock_gates", _lock_params(gates, _SKIP_LOCK_TIMEOUT))
+    skip = ("gates/skip_tenants", {"ids": ids, "gates": gates})
     try:
-        rows = run_after_lock(connection, lock, "gates/skip_tenants", {"ids": ids, "gates": gates})
+        _, rows = run_together(connection, lock_gates_call(gates, _SKIP_LOCK_TIMEOUT), skip)
     except psycopg.errors.LockNotAvailable:
         return set()
     return {gate for (gate,) in rows}
@@ -164,9 +164,9 @@ def admit_by_groups(
 
     See lock_gates and take_turns, and ``admit_by_limits``.
     """
-    lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
-    rows = run_after_lock(connection, lock, "gates/take_turns", _entry_params(entries))
-    return [Refusal(*row) for row in rows]
+    lock = lock_gates_call((entry.gate for entry in entries), timeout)
+    _, rows = run_together(connection, lock, take_turns_call(entries))
+    return [Refusal(job_id, gate) for job_id, gate, is_admitted in rows if not is_admitted]
 
 
 def reserve_limits(
@@ -237,14 +237,27 @@ def prune_reservations(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "gates/prune_reservations", {"limit": limit}))
 
 
-def _lock_params(gates: Iterable[str], timeout: str) -> dict[str, Any]:
-    return {"gates": list(set(gates)), "timeout": timeout}
+def lock_gates_call(gates: Iterable[str], timeout: str) -> Call:
+    """Return the statement that locks gates for admission."""
+    return "gates/lock_gates", {"gates": list(set(gates)), "timeout": timeout}
 
 
-def _permit_params(entries: Sequence[GateRequest], now: datetime | None) -> dict[str, Any]:
-    return {
+def take_turns_call(entries: Sequence[GateRequest], handed: Collection[str] = ()) -> Call:
+    """Return the statement that admits jobs to groups. ``handed`` has a handoff's groups."""
+    return "gates/take_turns", {**_entry_params(entries), "handed_gates": list(handed)}
+
+
+def take_permits_call(
+    entries: Sequence[GateRequest],
+    handed: Collection[tuple[str, str]] = (),
+    now: datetime | None = None,
+) -> Call:
+    """Return the statement that admits jobs to limits. ``handed`` has gates with job names."""
+    return "gates/take_permits", {
         **_entry_params(entries),
         "costs": bigints(entry.cost for entry in entries),
+        "handed_gates": [gate for gate, _ in handed],
+        "handed_names": [name for _, name in handed],
         "now": now,
     }
 

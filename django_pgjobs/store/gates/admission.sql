@@ -171,10 +171,11 @@ RETURNING limit_uses.gate
 -- ids           bigint[]  all arrays have one element per job
 -- fence_tokens  bigint[]
 -- gates         text[]    'group TENANT/KEY'
+-- handed_gates  text[]    in a handoff, its groups: their next jobs ask too, if this transaction has claimed them
 --
 -- Runs after lock_gates in the same transaction, so that two jobs of a group never both start.
 --
--- Returns `id` and `gate` of each job that may not start, including those whose lease is lost.
+-- Returns `id` and `gate` of each job, and whether it `is_admitted`. One whose lease is lost isn't.
 -- Locks   job_places rows of admitted jobs, until commit.
 -- Index   jobs_active_pkey
 WITH asked AS MATERIALIZED (
@@ -189,6 +190,11 @@ WITH asked AS MATERIALIZED (
         %(fence_tokens)s::bigint[],
         %(gates)s::text[]
     ) AS given (id, fence_token, gate)
+    UNION ALL
+    SELECT job.id, handed.gate, true
+    FROM unnest(%(handed_gates)s::text[]) AS handed (gate)
+    CROSS JOIN pgjobs_next_of_group(handed.gate) AS next
+    CROSS JOIN LATERAL @find_just_claimed(next.job_id) AS job
 ),
 nexts AS MATERIALIZED (
     SELECT named.gate,
@@ -207,11 +213,10 @@ begun AS (
         AND nexts.job_id IN (SELECT asked.id FROM asked WHERE asked.is_owned)
 )
 SELECT asked.id,
-    asked.gate
+    asked.gate,
+    asked.is_owned AND (nexts.job_id = asked.id) IS NOT FALSE AS is_admitted
 FROM asked
 LEFT JOIN nexts ON nexts.gate = asked.gate
-WHERE NOT asked.is_owned
-    OR nexts.job_id <> asked.id
 
 
 -- gates/reserve_limits: prevent starvation of jobs with several limits, by reserving permits while they wait.

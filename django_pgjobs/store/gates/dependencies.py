@@ -24,12 +24,14 @@ from typing import Any, Final
 from ...schema.gate_names import BATCH, JOB
 from ..connections.placeholders import bigints
 from ..execute import (
+    Call,
     Executor,
     JobId,
     execute,
     fetch_rows,
     fetch_value,
     fetch_values,
+    is_in_transaction,
     run,
 )
 
@@ -196,7 +198,8 @@ def hold_dependents(connection: Executor, ids: Sequence[JobId]) -> list[str]:
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
     """Mark jobs as having dependents. Return those that stay unmarked because they are locked."""
-    return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
+    params = {"ids": bigints(ids), "is_alone": not is_in_transaction(connection)}
+    return fetch_values(connection, "dependencies/watch_jobs", params)
 
 
 def find_unfinished_parents(connection: Executor, ids: Iterable[int]) -> set[int]:
@@ -213,13 +216,19 @@ def resolve_dependents(
     Pass ``is_locked`` once ``begin_cancellations`` has succeeded. Without it, a job that would run
     because of a failure stays blocked, since a redrive may be undoing that failure.
     """
+    return fetch_rows(
+        connection, *resolve_dependents_call(gates, is_locked=is_locked), ResolvedJob
+    )
+
+
+def resolve_dependents_call(gates: Iterable[str], *, is_locked: bool = False) -> Call:
+    """Return the statement of ``resolve_dependents``."""
     unique_gates = sorted(set(gates))
-    params = {
+    return "dependencies/resolve_dependents", {
         "gates": unique_gates,
         "ids": bigints(map(parse_gate_id, unique_gates)),
         "is_locked": is_locked,
     }
-    return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:

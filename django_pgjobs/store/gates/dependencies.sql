@@ -193,9 +193,11 @@ WHERE changed.gate IS NOT NULL
 
 -- dependencies/watch_jobs: mark jobs that have dependents, so that their workers unblock those when they finish.
 --
--- ids  bigint[]
+-- ids       bigint[]
+-- is_alone  boolean   the caller has no transaction open
 --
--- A running job may finish at this very moment, so the caller must check afterward whether it has.
+-- A running job may finish at this very moment, so the caller must check afterward whether it has. A crash may undo
+-- a mark, as it may prevent one: maintenance then finds the dependents.
 --
 -- Returns `id` of each job that is still unmarked because another session has locked it.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -204,6 +206,7 @@ WITH unmarked AS MATERIALIZED (
     SELECT wanted.id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     WHERE (SELECT NOT @is_watched(jobs_active) FROM jobs_active WHERE jobs_active.id = wanted.id)
+        AND @commits_without_waiting_if(%(is_alone)s::boolean)
 ),
 found AS MATERIALIZED (
     SELECT job.id

@@ -4,6 +4,8 @@
 -- fence_tokens  bigint[]     all arrays have the same length
 -- gates         text[]       'limit NAME' or 'limit NAME/KEY'
 -- costs         int[]        the job's whole cost
+-- handed_gates  text[]       in a handoff, the only limit of each of `handed_names`
+-- handed_names  text[]       jobs with these names ask too, if they have a ticket and this transaction has claimed them
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Runs after lock_gates in the same transaction, which makes limits strict. A job gets all of its permits
@@ -15,12 +17,30 @@
 -- A limit without a row admits nothing: it is declared, but could not be written yet.
 --
 -- Returns `id` of each job that may not start, with the `gate` and `cost` of the narrowest limit that lacks capacity
--- for it, and whether that limit `has_row`. A job whose lease is lost may not start either. The other rows have
--- `paid_at`, and say what an admitted job has paid to a rate.
+-- for it, and whether that limit `has_row`. A job whose lease is lost may not start either. The other rows are for
+-- each request that `is_admitted`. If it has paid to a rate, they have `paid_at` and `uses`.
 -- Locks   new rows, the jobs' tickets and reservations, and earlier tickets SKIP LOCKED.
 -- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey, pgjobs_tickets_pkey, pgjobs_tickets_gate
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+),
+given AS MATERIALIZED (
+    SELECT listed.id, listed.fence_token, listed.gate, listed.cost, listed.position
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(fence_tokens)s::bigint[],
+        %(gates)s::text[],
+        %(costs)s::integer[]
+    ) WITH ORDINALITY AS listed (id, fence_token, gate, cost, position)
+    UNION ALL
+    SELECT job.id, job.fence_token, handed.gate, ticket.cost, row_number() OVER (ORDER BY job.claim_order, job.id)
+    FROM unnest(%(handed_gates)s::text[], %(handed_names)s::text[]) AS handed (gate, job_name)
+    CROSS JOIN LATERAL (
+        SELECT pgjobs_tickets.job_id, pgjobs_tickets.cost FROM pgjobs_tickets WHERE pgjobs_tickets.gate = handed.gate OFFSET 0
+    ) AS ticket
+    CROSS JOIN LATERAL @find_just_claimed(ticket.job_id) AS job
+    -- A job with a group has to pass that first.
+    WHERE job.job_name = handed.job_name AND job.group_key IS NULL
 ),
 asked AS MATERIALIZED (
     SELECT given.id,
@@ -44,12 +64,7 @@ asked AS MATERIALIZED (
         job.is_prepaid,
         ticket.has_turn,
         ticket.expires_at AS ticket_expires_at
-    FROM unnest(
-        %(ids)s::bigint[],
-        %(fence_tokens)s::bigint[],
-        %(gates)s::text[],
-        %(costs)s::integer[]
-    ) WITH ORDINALITY AS given (id, fence_token, gate, cost, position)
+    FROM given
     LEFT JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.job_name,
@@ -77,7 +92,7 @@ reserved AS MATERIALIZED (
     SELECT reservation.job_id,
         reservation.gate,
         reservation.cost,
-        reservation.job_id = ANY (%(ids)s::bigint[]) AS is_asking
+        reservation.job_id IN (SELECT given.id FROM given) AS is_asking
     FROM clock
     CROSS JOIN LATERAL @reservations_at(clock.now) AS reservation
 ),
@@ -173,6 +188,7 @@ passed AS MATERIALIZED (
         requests.fence_token,
         requests.gate,
         requests.tenant_id,
+        requests.cost,
         requests.seats,
         requests.uses,
         requests.is_prepaid,
@@ -237,7 +253,7 @@ overtaken AS MATERIALIZED (
         WHERE ticket.gate = turns.gate
             AND ticket.expires_at < turns.ticket_expires_at
             AND ticket.has_turn
-            AND ticket.job_id <> ALL (%(ids)s::bigint[])
+            AND ticket.job_id <> ALL (ARRAY(SELECT given.id FROM given))
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS earlier
 ),
@@ -248,12 +264,13 @@ settled AS (
 ),
 -- Rules 1 and 7: only the admitted jobs pay, unless they are prepaid.
 payments AS MATERIALIZED (
-    SELECT passed.id, passed.gate, passed.uses, rooms.now AS paid_at
+    SELECT passed.id,
+        passed.gate,
+        passed.cost,
+        passed.uses,
+        CASE WHEN rooms.uses IS NOT NULL AND NOT passed.is_prepaid AND passed.uses > 0 THEN rooms.now END AS paid_at
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
-    WHERE rooms.uses IS NOT NULL
-        AND NOT passed.is_prepaid
-        AND passed.uses > 0
 ),
 used AS (
     INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
@@ -263,7 +280,9 @@ used AS (
         paid.uses,
         rooms.now + rooms.period,
         coalesce(turns.last_tenant, rooms.last_tenant)
-    FROM (SELECT payments.gate, sum(payments.uses) AS uses FROM payments GROUP BY payments.gate) AS paid
+    FROM (
+        SELECT payments.gate, sum(payments.uses) AS uses FROM payments WHERE payments.paid_at IS NOT NULL GROUP BY payments.gate
+    ) AS paid
     JOIN rooms ON rooms.gate = paid.gate
     LEFT JOIN turns ON turns.gate = paid.gate
     RETURNING limit_uses.gate
@@ -276,8 +295,8 @@ unrecorded AS MATERIALIZED (
         AND turns.gate NOT IN (SELECT used.gate FROM used)
 ),
 recorded AS (@record_turns(unrecorded))
-SELECT closed.id, closed.gate, closed.cost, closed.has_row, NULL AS paid_at
+SELECT closed.id, closed.gate, closed.cost, closed.has_row, false AS is_admitted, NULL AS paid_at, NULL AS uses
 FROM closed
 UNION ALL
-SELECT payments.id, payments.gate, payments.uses, true, payments.paid_at
+SELECT payments.id, payments.gate, payments.cost, true, true, payments.paid_at, payments.uses
 FROM payments

@@ -26,6 +26,7 @@ import psycopg
 from ..claim import CROWD
 from ..connections.placeholders import bigints
 from ..execute import (
+    Call,
     Executor,
     JobId,
     execute,
@@ -33,11 +34,11 @@ from ..execute import (
     fetch_value,
     fetch_values,
     run,
-    run_after_lock,
+    run_together,
 )
 
 #: The most limits in one statement. A sweep over many keys would hold their locks for too long.
-_LINES_AT_ONCE: Final = 100
+LINES_AT_ONCE: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,28 +96,36 @@ def unblock_limits(
     """
     names = list(gates)
     limits = []
-    for start in range(0, len(names), _LINES_AT_ONCE):
-        part = names[start : start + _LINES_AT_ONCE]
-        params = {
-            "gates": part,
-            "after_tenants": bigints(gates[gate] for gate in part),
-            "site_share": site_share,
-            "crowd": CROWD,
-            "now": now,
-        }
-        limits += [UnblockedLimit(*row) for row in _unblock_lines(connection, params)]
+    for start in range(0, len(names), LINES_AT_ONCE):
+        part = {gate: gates[gate] for gate in names[start : start + LINES_AT_ONCE]}
+        rows = _run_under_lock(connection, *unblock_limits_calls(part, site_share, now))
+        limits += [UnblockedLimit(*row) for row in rows]
     return limits
 
 
-def _unblock_lines(connection: Executor, params: Mapping[str, Any]) -> list[tuple[Any, ...]]:
+def unblock_limits_calls(
+    gates: Mapping[str, int], site_share: float, now: datetime | None = None
+) -> tuple[Call, Call]:
+    """Return the two statements of ``unblock_limits``: the lock, and the unblocking."""
+    params = {
+        "gates": list(gates),
+        "after_tenants": bigints(gates.values()),
+        "site_share": site_share,
+        "crowd": CROWD,
+        "now": now,
+    }
+    return ("gates/lock_lines", {"gates": list(gates)}), ("gates/unblock_limits", params)
+
+
+def _run_under_lock(connection: Executor, lock: Call, unblock: Call) -> list[tuple[Any, ...]]:
     """Unblock under the lines' locks if possible. Without them, only the order is less exact."""
     # Lock only on our own connections, which send both statements at once. Django's connection
     # would hold the locks between round trips, and could stall the workers.
     if isinstance(connection, psycopg.Connection):
-        lock = ("gates/lock_lines", {"gates": params["gates"]})
         with suppress(psycopg.errors.LockNotAvailable):
-            return run_after_lock(connection, lock, "gates/unblock_limits", params)
-    return run(connection, "gates/unblock_limits", params)
+            _, rows = run_together(connection, lock, unblock)
+            return rows
+    return run(connection, *unblock)
 
 
 def sweep_schedules(connection: Executor, gates: Iterable[str]) -> list[str]:
@@ -140,7 +149,12 @@ def prune_tickets(connection: Executor, *, limit: int) -> int:
 
 def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
     """Unblock the next jobs of groups; return their queues."""
-    return fetch_values(connection, "gates/unblock_groups", {"gates": list(gates)})
+    return fetch_values(connection, *unblock_groups_call(gates))
+
+
+def unblock_groups_call(gates: Iterable[str]) -> Call:
+    """Return the statement of ``unblock_groups``."""
+    return "gates/unblock_groups", {"gates": list(gates)}
 
 
 def unblock_stalled(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:

@@ -46,7 +46,8 @@ PLANNED: Final = {
     "claim/stage_jobs": "staged integer, next_due interval",
     "finish/complete_jobs": "id bigint, status job_status, batch_id bigint",
     "gates/take_permits": (
-        "id bigint, gate text, cost integer, has_row boolean, paid_at timestamptz"
+        "id bigint, gate text, cost integer, has_row boolean, is_admitted boolean, "
+        "paid_at timestamptz, uses integer"
     ),
     "gates/unblock_limits": (
         "gate text, queues text[], job_id bigint, opens_in interval, paused_tenant bigint"

@@ -101,9 +101,19 @@ class OrphanedClaims:
         statement_timeout = self.settings.statement_timeout.total_seconds()
         self._search_times = [now, now + _LATEST_ARRIVAL + statement_timeout]
 
+    @property
+    def may_exist(self) -> bool:
+        """Whether a search after an error is still to come."""
+        return bool(self._search_times)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it is time to search."""
+        return self.may_exist and monotonic() >= self._search_times[0]
+
     def requeue_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
         """Requeue the orphans if it is time to search. After a database error, it stays due."""
-        if not self._search_times or monotonic() < self._search_times[0]:
+        if not self.is_due:
             return
         requeued_ids = self.requeue(session.connection, in_flight.tokens())
         if len(requeued_ids) < _MAX_ORPHANS:

@@ -32,7 +32,7 @@ from ...handler.errors import as_ascii
 from ...states import JobStatus
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
-from ...store.execute import JobId, WorkerId
+from ...store.execute import JobId, WorkerId, run
 from ...store.finish import (
     AttemptOutcome,
     EndedJob,
@@ -51,6 +51,7 @@ from ..service_thread import ServiceThread
 from ..stages import after_write, before_write
 from ..stages.interface import FinishContext, Integrations, PendingEnding, RecordedAttempt
 from ..unblocker import Unblocker, gates_held_by
+from .handoffs import Handoffs
 from .heartbeat import resolve_fenced_attempts
 from .measurements import Measurements
 from .outcome_counter import OutcomeCounter
@@ -78,9 +79,8 @@ MAX_WAIT: Final = 0.02
 #: This many outcomes don't wait for more, because they already share most of a statement's cost.
 ENOUGH: Final = 25
 
-#: Seconds without batching after a *handoff*, in which one job's outcome has unblocked another
-#: job. Only the write of an outcome shows that it has dependents, so one handoff predicts the
-#: next.
+#: Seconds without batching after one job's outcome has unblocked another job. Only the write of an
+#: outcome shows that it has dependents, so one such outcome predicts the next.
 PAUSE_AFTER_HANDOFF: Final = 1.0
 
 
@@ -167,6 +167,7 @@ class Finisher(ServiceThread):
         outcome_counter: OutcomeCounter,
         measurements: Measurements,
         unblocker: Unblocker,
+        handoffs: Handoffs,
         registry: Registry = default_registry,
     ) -> None:
         super().__init__(
@@ -180,6 +181,7 @@ class Finisher(ServiceThread):
         self._backoff_base = backoff_base
         self._backoff_cap = backoff_cap
         self._unblocker = unblocker
+        self._handoffs = handoffs
         # Turns rows that keep ending the connection into an error that isn't retried.
         self._poison_rows = PoisonRowDetector(
             session, lambda connection: complete_jobs(connection, [], worker_id=worker_id)
@@ -306,13 +308,13 @@ class Finisher(ServiceThread):
 
         In the other order, the claimer would wake before those jobs are pending, and find nothing.
         """
-        gates = gates_held_by(attempt.job for attempt in ended)
+        jobs = [attempt.job for attempt in ended]
         try:
             # Best effort: if this fails, the maintenance process unblocks the jobs.
-            queues = self._unblocker.make_pending(self._session.connection, gates)
+            queues = self._unblocker.make_pending(self._session.connection, gates_held_by(jobs))
         finally:
             self._in_flight.remove(ended)
-        if queues:
+        if self._handoffs.note_end(jobs, queues):
             self._batcher.note_handoff()
         self._unblocker.announce(self._session.connection, queues)
 
@@ -402,10 +404,15 @@ class Finisher(ServiceThread):
                 for _, outcome in batch
                 if isinstance(outcome, RecordedSuccess)
             ]
-        if not successes:
+        jobs = [attempt.job for attempt, _ in batch]
+        hands_off = self._handoffs.is_expected(jobs)
+        if not successes and not hands_off:
             return recorded
+        send = partial(self._handoffs.complete, jobs) if hands_off else run
         connection = self._session.connection
-        return recorded + complete_jobs(connection, successes, worker_id=self._worker_id)
+        return recorded + complete_jobs(
+            connection, successes, worker_id=self._worker_id, send=send
+        )
 
     def _write_endings(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""

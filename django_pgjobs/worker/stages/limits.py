@@ -64,11 +64,17 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     ]
     if not groups and not limits:
         return
+    if outdated := _find_outdated_handoffs(claim.jobs, groups + limits):
+        claim.drop(outdated)
+        check_groups_and_limits(claim)
+        return
     _note_gates(claim.jobs, groups + limits)
-    if groups:
-        claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, groups)
+    handed = {(job.id, gate) for job in claim.jobs for gate, _ in job.handed}
+    if unasked := [request for request in groups if (request.id, request.gate) not in handed]:
+        claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, unasked)
     # Limits come after groups, so that no job holds a permit while it waits for its group.
-    if unrefused := [request for request in limits if request.id not in claim.refusals]:
+    unasked = [request for request in limits if (request.id, request.gate) not in handed]
+    if unrefused := [request for request in unasked if request.id not in claim.refusals]:
         limit_refusals = claim.gate_locks.ask(admit_by_limits, claim, unrefused)
         _note_payments(limited, unrefused)
         _handle_missing_limits(claim, limit_refusals)
@@ -155,6 +161,16 @@ def _build_limit_requests(job: ClaimedJob, definition: JobDefinition | None) -> 
     if (schedule_id := read_meta_entry(job.meta, EXCLUSIVE)) is not None:
         requests.append(GateRequest(*attempt, schedule_gate(job.tenant_id, schedule_id)))
     return requests
+
+
+def _find_outdated_handoffs(
+    jobs: Sequence[ClaimedJob], requests: Sequence[GateRequest]
+) -> set[JobId]:
+    """Return the jobs whose handoff has taken other permits than today's code asks for."""
+    handed = {(job.id, gate, cost) for job in jobs for gate, cost in job.handed}
+    if handed:
+        handed -= {(request.id, request.gate, request.cost) for request in requests}
+    return {job_id for job_id, _, _ in handed}
 
 
 def _note_gates(jobs: Sequence[ClaimedJob], requests: Sequence[GateRequest]) -> None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from django.contrib.auth.models import Group
 from django.db import connections
 from psycopg.errors import LockNotAvailable
 
-from benchmarks.distance import Distance
+from benchmarks.distance.proxy import Distance
 from django_pgjobs import Limit
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -73,18 +74,31 @@ def enqueue(*, is_chain=False, **using):
 
 
 @pytest.mark.parametrize(
-    ("using", "job", "trips"),
+    ("using", "job"),
     [
-        ({"is_chain": True}, {}, 3),
-        ({"group": "one"}, {}, 4),
-        ({}, {"limits": (Limit("one", concurrency=1),)}, 4),
+        ({"is_chain": True}, {}),
+        ({"group": "one"}, {}),
+        ({}, {"limits": (Limit("one", concurrency=1),)}),
     ],
     ids=["chain", "group", "limit"],
 )
-def test_the_round_trips_of_a_handoff(distance, new_worker, using, job, trips):
+def test_the_next_job_starts_after_one_round_trip(distance, new_worker, monkeypatch, using, job):
     enqueue(**using)
+    worker, trips = new_worker(**job), []
+    for _ in range(5):
+        (attempt,) = worker.claim(steps=3)
+        worker.finish(attempt, seconds=None)
+    (attempt,) = worker.claim(steps=3)
+    # The claimer's thread would take its step as soon as it is woken.
+    monkeypatch.setattr(worker.database_worker.in_flight, "wake_claimer", worker.claim)
+    monkeypatch.setattr(
+        worker._capacity, "note_claim_time", lambda *_, **__: trips.append(len(distance.trips))
+    )
+    before = len(distance.trips)
 
-    assert trips_of(distance, new_worker(**job).run_job, after=5) == trips
+    worker.finish(attempt, seconds=None)
+
+    assert (trips, len(worker.calls)) == ([before + 1], 7)
 
 
 def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worker, monkeypatch):
@@ -101,6 +115,19 @@ def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worke
 
     assert trips_of(distance, run) == 4
     assert CompletedJob.objects.get().result == 0
+
+
+def test_an_atomic_step_with_one_query_takes_five_round_trips(distance, new_worker, monkeypatch):
+    """Its start, BEGIN, the query, its record and COMMIT."""
+    noop.enqueue()
+    monkeypatch.setattr(connections["default"], "pgjobs_is_watched", True, raising=False)
+    (attempt,) = new_worker().claim()
+    attempt.context._reruns.has_key = False
+    attempt.context.step("connect", int)
+
+    step = partial(attempt.context.step, "count", Group.objects.count, atomic=True)
+
+    assert trips_of(distance, step) == 5
 
 
 def test_the_next_job_is_pending_before_the_slot_is_free(new_worker, monkeypatch):

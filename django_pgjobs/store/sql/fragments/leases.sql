@@ -9,6 +9,14 @@ AND @job.status = 'running'
 -- find_owned(claim, worker): the job that passes the fencing check. LIMIT keeps it a lookup by id.
 (SELECT owned.id, owned.tenant_id, owned.claims FROM jobs_active AS owned WHERE @is_owned_by(owned, @claim, @worker) LIMIT 1)
 
+-- find_just_claimed(job_id): the job, if this transaction has claimed it.
+(
+    SELECT own.id, own.fence_token, own.job_name, own.group_key, own.claim_order
+    FROM jobs_active AS own
+    WHERE own.id = @job_id AND own.fence_token IS NOT NULL AND own.xmin = pg_current_xact_id()::xid
+    LIMIT 1
+)
+
 -- clear_lease(): the assignments that take a job from its worker.
 locked_by = NULL,
 locked_at = NULL,

@@ -29,3 +29,6 @@ coalesce(@session.backend_type = 'client backend', @session.usesysid IS NOT NULL
 
 -- commit_without_waiting(): don't wait for the disk at commit, for a write that can be lost in a crash.
 SELECT set_config('synchronous_commit', 'off', true)
+
+-- commits_without_waiting_if(condition): always true. The condition must say that the statement is the whole transaction.
+(CASE WHEN @condition THEN (@commit_without_waiting()) END IS DISTINCT FROM 'on')
