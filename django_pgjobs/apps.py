@@ -146,9 +146,15 @@ def _before_migrate(
             wrappers.insert(0, advise_on_error)
     if not _gets_our_tables(using, plan, verbosity):
         return
-    to_unapply = [migration for migration, backwards in plan if backwards]
-    if any(one.app_label == "django_pgjobs" and one.initial for one in to_unapply):
+    to_unapply = [one for one, backwards in plan if backwards and one.app_label == "django_pgjobs"]
+    if any(migration.initial for migration in to_unapply):
         _warn_of_unfinished_jobs(using)
+    elif to_unapply:
+        raise CommandError(
+            f"The migrations of django_pgjobs go forward only, so {to_unapply[0].name} can't be "
+            "unapplied. Nothing was changed. To roll back, leave them applied: the previous "
+            "release works on this schema. To drop all jobs and tables, migrate to zero."
+        )
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):
         raise names_taken_error(clashes)
@@ -280,9 +286,8 @@ def _number_new_shard(alias: str, verbosity: int) -> None:
 
 
 def _warn_of_changed_meanings(alias: str, plan: Sequence[Any] | None) -> None:
-    """Print a warning of the stored keys, overrides and quotas whose meaning the code changes."""
-    # These need the app registry.
-    from .monitoring.database.activated_quotas import explain_activated_quotas  # noqa: PLC0415
+    """Print a warning of the stored keys and overrides whose meaning the code changes."""
+    # This needs the app registry.
     from .monitoring.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
 
     # django-tenants migrates each tenant's schema too, where its router excludes this app.
@@ -290,8 +295,6 @@ def _warn_of_changed_meanings(alias: str, plan: Sequence[Any] | None) -> None:
         return
     for warning in list_deploy_warnings(alias):
         sys.stderr.write(f"Warning: {warning}\n")
-    if activated := explain_activated_quotas(alias, plan):
-        sys.stderr.write(f"Warning: {activated}\n")
 
 
 def _mark_environment(alias: str, verbosity: int) -> None:

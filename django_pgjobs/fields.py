@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     InstantBase = models.DateTimeField[Any, Any]
     IntervalBase = models.DurationField[Any, Any]
     TenantBase = models.BigIntegerField[Any, Any]
-    BooleanBase = models.BooleanField[Any, Any]
-    LaterBase = models.Field[Any, Any]
 else:
     TextField = models.CharField
     TextBase = models.TextField
@@ -41,8 +39,6 @@ else:
     InstantBase = models.DateTimeField
     IntervalBase = models.DurationField
     TenantBase = models.BigIntegerField
-    BooleanBase = models.BooleanField
-    LaterBase = models.Field
 
 
 class JobStatusField(TextField):
@@ -80,37 +76,6 @@ class InstantField(InstantBase):
     def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
         name, _, args, kwargs = super().deconstruct()
         return name, "django.db.models.DateTimeField", args, kwargs
-
-
-class LaterField(LaterBase):
-    """A mixin for a nullable column that reads as null until its migration has been applied.
-
-    A project's data migration may use a model before all of our migrations have run.
-    """
-
-    def select_format(self, compiler: SQLCompiler, sql: str, params: Any) -> Any:
-        query = compiler.query
-        table, _, column = sql.rpartition(".")
-        is_simple_select = not (query.subquery or query.distinct or query.group_by)
-        if not (is_simple_select and table.strip('"') == self.model._meta.db_table):
-            return sql, params
-        # If the table lacks the column, PostgreSQL resolves its name in the outer query, where it
-        # is null.
-        inner = f"SELECT {column} FROM (SELECT {table}.*) AS whole"  # noqa: S608
-        outer = f"SELECT NULL::{self.db_type(compiler.connection)} AS {column}"
-        return f"(SELECT ({inner}) FROM ({outer}) AS missing)", params  # noqa: S608
-
-    def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
-        name, _, args, kwargs = super().deconstruct()
-        return name, f"django.db.models.{self.get_internal_type()}", args, kwargs
-
-
-class LaterDateTimeField(LaterField, InstantBase):
-    """A ``timestamptz`` that an older schema lacks."""
-
-
-class LaterBooleanField(LaterField, BooleanBase):
-    """A ``boolean`` that an older schema lacks."""
 
 
 class IntervalField(IntervalBase):

@@ -16,7 +16,7 @@ from django_pgjobs.models import ActiveJob, CronSchedule, JobCursor
 from django_pgjobs.models.internal import JobPlace
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from tests import factories
-from tests.releases.schemas import revert_to_format_12
+from tests.releases.schemas import revert_to_previous_release
 from tests.store.rows import add_position, select
 
 pytestmark = pytest.mark.django_db
@@ -129,7 +129,7 @@ def test_an_undeclared_schedule_has_no_key_until_it_is_put_again(report, tmp_pat
 
 
 def test_a_declared_schedule_loads_before_its_key_has_a_column(report, tmp_path):
-    revert_to_format_12()
+    revert_to_previous_release()
     schedule(report, name="daily", cron="@daily", tenant=ORG)
 
     copy_schedules(tmp_path)

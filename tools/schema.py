@@ -2,8 +2,8 @@
 
     make schema
 
-``sql/<number>.functions.up.sql`` and its reverse ship the functions with a fixed name that have
-changed since the last release. They are the first operation of the unreleased migration.
+``sql/<number>.functions.up.sql`` ships the functions with a fixed name that have changed since the
+last release. It is the first operation of the unreleased migration.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def read_definitions(paths: Iterable[Path]) -> dict[str, str]:
 
 
 def generate_functions() -> dict[Path, str]:
-    """Return the scripts that ship and withdraw the changed functions, if there are any."""
+    """Return the script that ships the changed functions, if there are any."""
     shipped = read_definitions(filter(is_released, FOLDER.glob("*.up.sql")))
     changed = {
         name: text
@@ -63,16 +63,9 @@ def generate_functions() -> dict[Path, str]:
             'RunNamedSQL("NNNN.functions", state_operations=[]), and run this again.'
         )
     up = [_replacing(text) if name in shipped else text for name, text in changed.items()]
-    down = [
-        _replacing(shipped[name]) if name in shipped else f"DROP FUNCTION {name};"
-        for name in reversed(changed)
-    ]
     stem = f"{latest.name[:4]}.functions"
     header = _FUNCTIONS_HEADER.format(name=stem)
-    return {
-        FOLDER / f"{stem}.up.sql": _join(header, up),
-        FOLDER / f"{stem}.down.sql": _join(header, down),
-    }
+    return {FOLDER / f"{stem}.up.sql": _join(header, up)}
 
 
 def _replacing(definition: str) -> str:

@@ -7,53 +7,10 @@ The pickles name nothing in this module, so that it is free to change.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import MISSING, Field, dataclass, fields
-from functools import partial
-from pkgutil import resolve_name
+from dataclasses import MISSING, Field, fields
 from typing import Any, TypeVar
 
 C = TypeVar("C", bound=type[Any])
-
-
-@dataclass(frozen=True)
-class _Import:
-    """A placeholder that is unpickled as the object at ``path``."""
-
-    path: str
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return resolve_name, (self.path,)
-
-
-@dataclass(frozen=True)
-class _Allocator:
-    """Creates an empty instance of the class at ``path``. ``copy`` calls it without pickling."""
-
-    path: str
-
-    def __call__(self) -> object:
-        return object.__new__(resolve_name(self.path))
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return partial, (object.__new__, _Import(self.path))
-
-
-def pickled_from(module: str) -> Callable[[C], C]:
-    """Make pickles import a class from ``module``, which has it in other releases too.
-
-    Changing its ``__module__`` instead would hide its source and its annotations from tools.
-    """
-
-    def decorate(cls: C) -> C:
-        def reduce(self: object, protocol: int) -> str | tuple[Any, ...]:
-            if type(self) is not cls:
-                return object.__reduce_ex__(self, protocol)
-            return _Allocator(f"{module}:{cls.__name__}"), (), self.__getstate__()
-
-        cls.__reduce_ex__ = reduce  # type: ignore[assignment]
-        return cls
-
-    return decorate
 
 
 def _default_value(field: Field[Any]) -> Any:

@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..utils.parsing import short_repr
 from ..utils.parsing.suggestions import suggest
 from .reading import read_settings
 from .validation import (
@@ -126,7 +125,8 @@ class PgJobsSettings:
     #: Whether a worker claims fast jobs before it has slots for them.
     prefetch: bool = True
     #: How long an attempt counts as alive without a lease renewal, and so how long a dead worker's
-    #: jobs wait before they run again. If unset, it grows to cover three heartbeats.
+    #: jobs wait before they run again, or up to 20 seconds longer if it was running maintenance.
+    #: If unset, it grows to cover three heartbeats.
     lease_duration: timedelta = _DEFAULT_LEASE
     #: Time between lease renewals: at most a third of the lease. If unset, it shrinks to fit.
     heartbeat_interval: timedelta = _DEFAULT_HEARTBEAT
@@ -312,26 +312,14 @@ class PgJobsSettings:
         if not isinstance(mapping, Mapping):
             raise ImproperlyConfigured(f"PGJOBS must be a dict, not {mapping!r}.")
         field_names = {field.name.upper(): field.name for field in dataclasses.fields(cls)}
-        for key, value in mapping.items():
-            if key == "DEFAULTS":
-                _check_former_defaults(value)
-            elif key not in field_names:
+        for key in mapping:
+            if key not in field_names:
                 hint = suggest(str(key).upper(), sorted(field_names))
                 raise ImproperlyConfigured(
                     f"Unknown PGJOBS key {key!r}. {hint} If you have just upgraded, see the "
                     "changelog."
                 )
         return cls(**read_settings(dataclasses.fields(cls), mapping))
-
-
-def _check_former_defaults(version: object) -> None:
-    """Accept only the ``DEFAULTS`` that a site needs to deploy from 0.14.4, and to roll back."""
-    if not (isinstance(version, str) and version.strip() == "0.14"):
-        raise ImproperlyConfigured(
-            f"PGJOBS['DEFAULTS'] is {short_repr(version)}, but the values of '0.14' are the only "
-            "defaults. Deploy django-pgjobs 0.14.4 with 'DEFAULTS': '0.14' first, or stop the "
-            "workers and delete the key. The changelog's upgrade step for 0.15 says what changes."
-        )
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:

@@ -40,18 +40,9 @@ def find_stray_settings() -> Iterator[tuple[str, str]]:
             # a suffix, such as PGJOBS_STAGING, which may hold another environment's settings.
             keys = [] if pgjobs and match["key"] else list(value)
         else:
-            keys = [_key_meant_by(match["key"] or "", valid_keys)]
+            # A key with another number of words, such as DATABASE_URL, is not a typo.
+            suffix = match["key"] or ""
+            similar = [key for key in valid_keys if key.count("_") == suffix.count("_")]
+            keys = [find_misspelled(suffix, similar)]
         if missing := [key for key in valid_keys if key in keys and key not in pgjobs]:
             yield name, missing[0]
-
-
-def _key_meant_by(suffix: str, valid_keys: list[str]) -> str | None:
-    """Return the key of ``PGJOBS`` that the end of a setting's name probably means, if any."""
-    suffix = suffix.removeprefix("WORKER_")
-    for key in (suffix, f"DEFAULT_{suffix}"):
-        if key in valid_keys:
-            return key
-    # A suffix with a different number of words, such as DATABASE_URL, is not a typo.
-    return find_misspelled(
-        suffix, [key for key in valid_keys if key.count("_") == suffix.count("_")]
-    )

@@ -345,9 +345,7 @@ class JobContext(BaseJobContext):
     @property
     def slot(self) -> ScheduledSlot | None:
         """The scheduled time for which a cron schedule enqueued the job; None for other jobs."""
-        return slots.read_scheduled_slot(
-            self._meta, tenant_id=self.tenant_id, shard=self._shard, created_us=self._created_us
-        )
+        return slots.read_scheduled_slot(self._meta, created_us=self._created_us)
 
     @property
     def batch(self) -> int | None:

@@ -17,7 +17,7 @@ from typing import Any
 
 from django.db import connections
 
-from ..adapters.pickles import pickled_from, unpickled_with_defaults
+from ..adapters.pickles import unpickled_with_defaults
 from ..arguments.codec import Typed
 from ..arguments.dict_order import has_several_keys, restore_order
 from ..arguments.payloads import allowing_nul, decode_stored, not_stored_reason
@@ -33,7 +33,6 @@ from .encryption import RESULT
 from .typed_results import decode_typed, is_typed, rebuild_returned, restore_enum_members
 
 
-@pickled_from("django_pgjobs.definitions.attempts.results")
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class Misfit:

@@ -180,7 +180,7 @@ GRANT SELECT (key, is_success, expires_at) ON pgjobs_celery_results TO :"reader"
 GRANT SELECT ON pgjobs_celery_revocations TO :"reader";
 GRANT SELECT ON pgjobs_declarations TO :"reader";
 GRANT SELECT ON pgjobs_environment TO :"reader";
-GRANT SELECT (digest, posted_at) ON pgjobs_form_posts TO :"reader";
+GRANT SELECT (digest, posted_at, redirect_path) ON pgjobs_form_posts TO :"reader";
 GRANT SELECT ON pgjobs_id_ranges TO :"reader";
 GRANT SELECT (job_name, job_names, paused_at, paused_by, paused_until, is_of_former_name) ON pgjobs_job_pauses TO :"reader";
 GRANT SELECT ON pgjobs_job_periods TO :"reader";

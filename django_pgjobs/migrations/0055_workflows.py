@@ -22,6 +22,9 @@ STATE_OPERATIONS = [
     migrations.AddField(
         model_name="jobcursor", name="key_order", field=models.TextField(null=True)
     ),
+    migrations.AddField(
+        model_name="formpost", name="redirect_path", field=models.TextField(null=True)
+    ),
     migrations.AddField(model_name="origin", name="clients", field=models.JSONField(null=True)),
     migrations.AddField(
         model_name="jobpause", name="is_of_former_name", field=models.BooleanField(null=True)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from traceback import walk_stack
+from pathlib import Path
 from typing import Any
 
 from django.db import ProgrammingError
-from django.db.migrations.executor import MigrationExecutor
 
 from ..store.ddl import created_names
 
@@ -23,25 +22,11 @@ def advise_on_error(
         ours = created_names(kinds=["TABLE", "SEQUENCE", "FUNCTION"])
         is_missing = type(error.__cause__).__name__.startswith("Undefined")
         if is_missing and ours.intersection(re.findall(r"\w+", str(sql))):
-            _add_advice(error, context["connection"].alias)
-        raise
-
-
-def _add_advice(error: Exception, alias: str) -> None:
-    # Django has no signal for the start of a migration.
-    for frame, _ in walk_stack(None):
-        if frame.f_code is MigrationExecutor.apply_migration.__code__:
-            executor, migration = frame.f_locals["self"], frame.f_locals["migration"]
-            latest = executor.loader.graph.leaf_nodes("django_pgjobs")
-            if not latest or migration.app_label == "django_pgjobs":
-                return
-            if alias != executor.connection.alias:
-                fix = f"Run manage.py migrate django_pgjobs --database {alias} first."
-            elif latest[0] not in {*executor.loader.applied_migrations, *migration.dependencies}:
-                fix = f"Add {latest[0]} to its dependencies."
-            else:
-                return
+            latest = max(path.stem for path in Path(__file__).parent.glob("[0-9]*.py"))
             error.add_note(
-                f"Migration {migration} needs the django_pgjobs tables. {fix} "
+                "A migration that uses the django_pgjobs tables must depend on "
+                f"{('django_pgjobs', latest)}. If the jobs have a database of their own, first "
+                f"run manage.py migrate django_pgjobs --database {context['connection'].alias}. "
                 "See 'Data migrations' in the django-pgjobs documentation."
             )
+        raise

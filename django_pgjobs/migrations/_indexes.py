@@ -52,7 +52,7 @@ class BuildIndex(RunNamedSQL):
         if is_valid:
             return
         if is_valid is not None:
-            run_script(connection, self._backwards)
+            run_script(connection, f"DROP INDEX {self._index};")
         if size < SMALL_BYTES or not connection.get_autocommit():
             run_script(connection, self._forwards)
         else:

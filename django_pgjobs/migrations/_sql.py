@@ -25,10 +25,11 @@ from django.db.migrations.state import ProjectState
 from psycopg import errors
 
 from ..store.cached_plans import forget_cached_plans
-from ..store.ddl import CACHED_PLAN_NAME, read_cached_plans, read_ddl, read_functions
 from ..store.ddl import created_names as created_names  # noqa: PLC0414
+from ..store.ddl import list_scripts, read_cached_plans, read_ddl
 from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
+from ._removal import drop_leftovers, write_removal
 from ._waiting import Sessions, cancellation_error, describe, find_lock_holders, watch
 
 FOLDER: Final = Path(__file__).parent / "sql"
@@ -40,23 +41,6 @@ LOCK_TIMEOUTS: Final = (0.1, 0.1, 0.2, 0.2, 0.4, 0.4, 0.8, 0.8, *[1.5] * 18)
 
 #: The shortest ``lock_timeout``, since zero turns it off.
 _NO_WAIT: Final = 0.001
-
-#: Those of every release, because some return the type job_status, which can't be dropped before.
-_DROP_CACHED_PLANS: Final = f"""\
-DO $$
-DECLARE
-    plan regprocedure;
-BEGIN
-    FOR plan IN
-        SELECT oid FROM pg_proc
-        WHERE pronamespace = to_regnamespace(quote_ident(current_schema()))
-            AND proname ~ '{CACHED_PLAN_NAME}'
-    LOOP
-        EXECUTE 'DROP FUNCTION ' || plan;
-    END LOOP;
-END
-$$;
-"""  # noqa: S608
 
 
 def read_sql(name: str) -> str:
@@ -118,7 +102,7 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     forget_insert_functions()
     forget_cached_plans()
     if _is_initial(text) and find_own_schema(connection) is None:
-        _drop_leftovers(connection)
+        drop_leftovers(connection, _read_all_scripts())
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(connection, clashes, is_initial=_is_initial(text))
     find_holders = partial(find_lock_holders, connection, text)
@@ -143,40 +127,10 @@ def _is_initial(text: str) -> bool:
     return "\nCREATE TABLE jobs_active (" in text
 
 
-def _drop_leftovers(connection: BaseDatabaseWrapper) -> None:
-    """Drop the functions, sequences and types that remain after a tool has dropped our tables.
-
-    The functions' bodies prove that we were installed here. No data is lost: nothing is dropped
-    while one of the tables remains, and without CASCADE the server keeps whatever is in use.
-    """
-    migrated = "".join(path.read_text(encoding="utf-8") for path in FOLDER.glob("*.up.sql"))
-    with transaction.atomic(using=connection.alias), connection.cursor() as cursor:
-        cursor.execute(
-            "SELECT oid::regprocedure::text, pronamespace::regnamespace::text FROM pg_proc "
-            "WHERE pronamespace = to_regnamespace(quote_ident(current_schema())) "
-            "AND proname = ANY (%s::name[]) AND strpos(%s, '$$' || prosrc || '$$') > 0",
-            [list(read_functions()), migrated + "".join(read_functions().values())],
-        )
-        if not (functions := cursor.fetchall()):
-            return
-        if tables := find_clashes(connection, created_names(kinds=["TABLE"])):
-            raise _leftovers_error("; ".join(tables))
-        schema = functions[0][1]
-        try:
-            cursor.execute(_DROP_CACHED_PLANS)
-            cursor.execute(f"DROP FUNCTION {', '.join(name for name, _ in functions)}")
-            for kind in ("SEQUENCE", "TYPE"):
-                for name in created_names(kinds=[kind]):
-                    cursor.execute(f"DROP {kind} IF EXISTS {schema}.{name}")
-        except DatabaseError as error:
-            raise _leftovers_error(str(error).partition("\nHINT")[0]) from error
-
-
-def _leftovers_error(reason: str) -> CommandError:
-    return CommandError(
-        f"The django_pgjobs tables were dropped, but what remains may hold data: {reason}. "
-        "Nothing was changed. Restore the tables, or remove what remains and migrate again."
-    )
+def _read_all_scripts() -> str:
+    """Return the SQL that any release has created objects with, cached plans aside."""
+    paths = sorted(FOLDER.glob("*.up.sql"))
+    return "\n".join([*(path.read_text(encoding="utf-8") for path in paths), *list_scripts()])
 
 
 def _require_postgresql(connection: BaseDatabaseWrapper) -> None:
@@ -237,19 +191,18 @@ def _execute_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: fl
 class RunScript(migrations.RunSQL):
     """``RunSQL`` through ``run_script``.
 
+    Migrations go forward only. Unapplying the initial one drops everything, and unapplying any
+    other does nothing, so apps.py refuses every backward target but ``zero``.
+
     Args:
         forwards: the SQL to apply.
-        backwards: the SQL to unapply; empty if there is nothing to do.
         state_operations: what the SQL means to Django's models.
     """
 
-    def __init__(
-        self, forwards: str, backwards: str = "", *, state_operations: Sequence[Operation] = ()
-    ) -> None:
-        if _is_initial(forwards):
-            backwards = _DROP_CACHED_PLANS + backwards
+    def __init__(self, forwards: str, *, state_operations: Sequence[Operation] = ()) -> None:
+        backwards = "-- Drops all that is left of django_pgjobs." if _is_initial(forwards) else ""
         super().__init__([forwards], [backwards], state_operations=list(state_operations))
-        self._forwards, self._backwards = forwards, backwards
+        self._forwards = forwards
 
     def is_needed(self, connection: BaseDatabaseWrapper) -> bool:
         """Return whether the forward SQL has to run on this database."""
@@ -282,19 +235,12 @@ class RunScript(migrations.RunSQL):
         connection = schema_editor.connection
         if schema_editor.collect_sql:
             super().database_backwards(app_label, schema_editor, from_state, to_state)
-        elif router.allow_migrate(connection.alias, app_label) and self._backwards:
-            run_script(connection, self._backwards)
+        elif router.allow_migrate(connection.alias, app_label) and _is_initial(self._forwards):
+            run_script(connection, write_removal(connection, _read_all_scripts()))
 
 
 class RunNamedSQL(RunScript):
-    """Run ``sql/<name>.up.sql`` forwards and ``sql/<name>.down.sql`` backwards.
-
-    Args:
-        name: of the two files, without their endings. They are frozen once released.
-        state_operations: what the SQL means to Django's models.
-    """
+    """Run ``sql/<name>.up.sql``, which is frozen once it is released."""
 
     def __init__(self, name: str, *, state_operations: Sequence[Operation]) -> None:
-        super().__init__(
-            read_sql(f"{name}.up"), read_sql(f"{name}.down"), state_operations=state_operations
-        )
+        super().__init__(read_sql(f"{name}.up"), state_operations=state_operations)

@@ -386,6 +386,7 @@ class FormPost(InternalModel):
     digest = models.TextField(primary_key=True)
     posted_at = models.DateTimeField()
     result = models.BinaryField(null=True)
+    redirect_path = models.TextField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_form_posts"

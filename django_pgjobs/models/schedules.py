@@ -3,60 +3,16 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import Any
 
-from django.db import connections, models
+from django.db import models
 from django.db.models.functions import Now
 from django.utils.timezone import get_default_timezone
 
-from ..fields import (
-    IntervalField,
-    LaterBooleanField,
-    LaterDateTimeField,
-    LaterField,
-    tenant_id_field,
-)
+from ..fields import IntervalField, tenant_id_field
 from ..policies import NEVER, CatchUp, Overlap
 from ..utils.translation import gettext_lazy as _
 from .maintained import MaintainedModel
 from .manager import JobDatabaseManager
-
-
-class _ScheduleQuerySet(models.QuerySet[Any]):
-    """Leaves a ``LaterField`` that is None out of writes, because its column may not exist yet.
-
-    A ``LaterField`` is one that a later migration of ours adds. A project's data migration can
-    write schedules before that one has run.
-    """
-
-    def _insert(self, objs: Any, fields: Any, *args: Any, **kwargs: Any) -> Any:
-        written_fields = [
-            field
-            for field in fields
-            if not isinstance(field, LaterField)
-            or any(getattr(row, field.attname) is not None for row in objs)
-        ]
-        return super()._insert(objs, written_fields, *args, **kwargs)  # type: ignore[misc]
-
-    def _update(self, values: Any, *args: Any, **kwargs: Any) -> Any:
-        null_columns = {
-            field.column
-            for field, _model, value in values
-            if isinstance(field, LaterField) and value is None
-        }
-        missing_columns = null_columns - self._read_columns() if null_columns else set()
-        written_values = [value for value in values if value[0].column not in missing_columns]
-        return super()._update(written_values, *args, **kwargs)  # type: ignore[misc]
-
-    def _read_columns(self) -> set[str]:
-        connection = connections[self.db]
-        with connection.cursor() as cursor:
-            columns = connection.introspection.get_table_description(cursor, "cron_schedules")
-        return {column.name for column in columns}
-
-
-class _ScheduleManager(JobDatabaseManager):
-    _queryset_class = _ScheduleQuerySet
 
 
 class CronSchedule(MaintainedModel):
@@ -124,11 +80,11 @@ class CronSchedule(MaintainedModel):
     last_job_id = models.BigIntegerField(_("last job"), null=True, blank=True, editable=False)
     problem = models.TextField(_("problem"), default="", blank=True, editable=False)
     created_at = models.DateTimeField(_("created at"), db_default=Now(), editable=False)
-    start_at = LaterDateTimeField(_("start"), null=True, blank=True)
-    end_at = LaterDateTimeField(_("end"), null=True, blank=True)
-    one_at_a_time = LaterBooleanField(_("one run at a time"), null=True, blank=True)
+    start_at = models.DateTimeField(_("start"), null=True, blank=True)
+    end_at = models.DateTimeField(_("end"), null=True, blank=True)
+    one_at_a_time = models.BooleanField(_("one run at a time"), null=True, blank=True)
 
-    objects = _ScheduleManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "cron_schedules"

@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NoReturn, Self, TypeAlias, TypeVar
 from django.db.models import Model
 from django.utils import timezone
 
-from ..adapters.pickles import pickled_from, unpickled_with_defaults
+from ..adapters.pickles import unpickled_with_defaults
 from ..arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
@@ -139,7 +139,6 @@ class UnfinishedFilter(_Filter):
         )
 
 
-@pickled_from("django_pgjobs.operations")
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnsuccessfulFilter(_Filter):

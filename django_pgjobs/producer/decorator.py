@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import logging
-import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from datetime import date, datetime, timedelta, tzinfo
-from traceback import walk_stack
 from types import EllipsisType
 from typing import (
     Any,
@@ -22,8 +19,6 @@ from typing import (
     overload,
 )
 
-from django.apps import apps
-
 from ..adapters.task_objects import Task, is_task
 from ..definitions.definition import JobDefinition, Upcaster
 from ..definitions.gates.breakers import Breaker, RetryBudget
@@ -34,11 +29,11 @@ from ..definitions.schedules.declaration import Schedule, ScheduleOptions, build
 from ..definitions.schedules.tasks import definition_to_declare, read_task_schedule_options
 from ..exceptions import InvalidHandler, InvalidSchedule
 from ..handler.chunks import ChunkedJob
-from ..handler.context import JobContext
+from ..handler.context import JobContext, running_job
 from ..utils.parsing import Duration
 from ..utils.parsing.suggestions import suggest
-from .guards.spellings import suggest_option
 from .jobs import ContextJob, Job
+from .web_requests import is_in_request
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -234,7 +229,7 @@ def schedule(
 ) -> None:
     """Declare a schedule for a job, next to ``@job`` declarations. A job may have several.
 
-    ``manage.py migrate`` writes it to the database. At run time, as in a view, this stores nothing
+    ``manage.py migrate`` writes it to the database. In a view or a job, this stores nothing
     and logs a warning: call ``operations.put_schedule()`` there.
 
     Args:
@@ -264,26 +259,12 @@ def schedule(
     if cron is not ...:
         options["cron"] = cron
     new_schedule = declare_schedule(definition, name=name, arguments=arguments, **options)
-    if new_schedule is not None and apps.ready and not _is_importing():
+    if new_schedule is not None and (is_in_request() or running_job()):
         logger.warning(
             "schedule() was called at run time, so the schedule %r is not stored and won't fire. "
             "Call django_pgjobs.operations.put_schedule(), or declare it in a jobs module.",
             name or definition.name,
         )
-
-
-def _is_importing() -> bool:
-    """Return whether a module's top-level code is running, other than a script's or a shell's."""
-    scopes = [
-        frame.f_globals
-        for frame, _line in walk_stack(inspect.currentframe())
-        if frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__") != "__main__"
-    ]
-    # Code that exec() runs is named "<module>" too, so require the globals of an imported module.
-    return any(
-        scope is getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None)
-        for scope in scopes
-    )
 
 
 def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:
@@ -305,7 +286,7 @@ def _check_names(options: Iterable[str]) -> None:
     valid_options = (*_OPTIONS, *sorted(SCHEDULE_OPTIONS))
     for option in options:
         if option not in valid_options:
-            hint = suggest_option(option, valid_options)
+            hint = suggest(option, valid_options)
             raise InvalidHandler(f"@job has no option {option!r}. {hint}")
 
 

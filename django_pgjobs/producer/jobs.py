@@ -32,7 +32,6 @@ from ..exceptions import InvalidOption, InvalidPayload
 from ..handler.context import JobContext
 from ..utils.parsing import plain_label, short_repr
 from . import batches, enqueueing, meta, routing, tenants
-from .guards import spellings
 from .guards.mistakes import sync_only
 from .keys import finding, origins
 from .options import NO_OPTIONS, EnqueueOptions, EnqueueValues, option_for
@@ -198,9 +197,6 @@ def _describe_options(names: Sequence[str]) -> Iterator[str]:
     options = [option_for(name) for name in names]
     if example := ", ".join(f"{option}=..." for option in options if option):
         yield f"To set options, call using({example}) on the job first."
-    for name in names:
-        if name in spellings.OPTIONS:
-            yield f"{name!r} is an option of another queue. {spellings.OPTIONS[name]}"
 
 
 class Job(JobRequest[P, R_co]):
@@ -233,13 +229,6 @@ class Job(JobRequest[P, R_co]):
         for part in name.split("."):
             bound = getattr(bound, part, None)
         return name if bound is self else super().__reduce_ex__(protocol)
-
-    # Hidden from type checkers, which would accept any attribute.
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name):
-            hint = f" {spellings.METHODS[name]}" if name in spellings.METHODS else ""
-            raise AttributeError(f"'Job' object has no attribute {name!r}.{hint}")
 
 
 class ContextJob(Job[P, R_co]):

@@ -31,9 +31,8 @@ from ..utils.parsing import (
     plain_label,
     short_repr,
 )
-from ..utils.parsing.suggestions import SYNONYMS
+from ..utils.parsing.suggestions import SYNONYMS, suggest
 from ..utils.parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
-from .guards.spellings import suggest_option
 from .handles import enqueued
 
 if TYPE_CHECKING:
@@ -189,7 +188,7 @@ class EnqueueOptions:
         """
         for name in changes:
             if name not in _NAMES:
-                hint = suggest_option(name, _NAMES)
+                hint = suggest(name, _NAMES)
                 raise InvalidOption(f"using() has no option {name!r}. {hint}")
         changes = {
             name: value if name == "tenant" else plain(value) for name, value in changes.items()

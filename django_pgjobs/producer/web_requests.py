@@ -59,6 +59,11 @@ def _reset(environ: Any = None, scope: Any = None, **kwargs: Any) -> None:
         _records[id(environ_or_scope)] = _thread.record
 
 
+def is_in_request() -> bool:
+    """Return whether this thread is serving a request."""
+    return getattr(_thread, "record", None) is not None
+
+
 def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -> None:
     """Add to the record of the request that this thread is serving, if any."""
     record = getattr(_thread, "record", None)

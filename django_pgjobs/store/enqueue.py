@@ -27,7 +27,7 @@ from .connections.hidden_values import details_hidden
 from .execute import (
     Executor,
     JobId,
-    execute_atomically,
+    execute,
     fetch_rows,
     fetch_value,
     run,
@@ -318,8 +318,7 @@ def store_declarations(connection: Executor, declarations: Iterable[Declaration]
     rows = [{column: getattr(one, column) for column in columns} for one in declarations]
     for row in rows:
         row["key_defaults"] = json.loads(row["key_defaults"])
-    names = ["enqueue/store_declarations", "enqueue/store_tenant_arguments"]
-    execute_atomically(connection, names, {"declarations": json.dumps(rows)})
+    execute(connection, "enqueue/store_declarations", {"declarations": json.dumps(rows)})
 
 
 def find_declaration(connection: Executor, job_name: str) -> Declaration | None:

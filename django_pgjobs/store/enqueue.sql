@@ -229,8 +229,8 @@ WHERE pg_notification_queue_usage() < 0.5
 -- Returns nothing.
 -- Locks   the rows that change, waiting, in the order of their names, until commit.
 -- Index   pgjobs_declarations_pkey
-INSERT INTO pgjobs_declarations (job_name, queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults)
-SELECT job_name, queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults
+INSERT INTO pgjobs_declarations (job_name, queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults, tenant_by)
+SELECT job_name, queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults, tenant_by
 FROM jsonb_populate_recordset(NULL::pgjobs_declarations, %(declarations)s::jsonb) AS given
 WHERE NOT EXISTS (SELECT FROM pgjobs_declarations AS known WHERE known.job_name = given.job_name AND known = given)
 ORDER BY job_name
@@ -242,22 +242,8 @@ SET queue_name = excluded.queue_name,
     unique_for = excluded.unique_for,
     unique_by = excluded.unique_by,
     group_by = excluded.group_by,
-    key_defaults = excluded.key_defaults
-
-
--- enqueue/store_tenant_arguments: store the tenant_by of the declarations that store_declarations has just written.
---
--- declarations  jsonb  an array of rows of pgjobs_declarations
---
--- That statement's trigger clears the column, so that it can't outlive its declaration after a rollback.
---
--- Returns nothing.
--- Locks   the rows that store_declarations has locked.
--- Index   pgjobs_declarations_pkey
-UPDATE pgjobs_declarations AS known
-SET tenant_by = given.tenant_by
-FROM jsonb_populate_recordset(NULL::pgjobs_declarations, %(declarations)s::jsonb) AS given
-WHERE known.job_name = given.job_name AND known.tenant_by IS NULL AND given.tenant_by IS NOT NULL
+    key_defaults = excluded.key_defaults,
+    tenant_by = excluded.tenant_by
 
 
 -- enqueue/find_declaration: read the stored options of a job name.

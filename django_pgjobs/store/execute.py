@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from hashlib import sha256
 from typing import Any, NewType, Protocol, TypeVar, cast
@@ -25,7 +25,7 @@ from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import using_cursor_class
 from .connections.placeholders import NumberedCursor
-from .connections.stateless import StatelessConnection, StatelessCursor, execute_together
+from .connections.stateless import execute_together
 from .failures import noting_failure
 from .sql import read_all, statement
 from .sql.envelopes import if_changed, without_columns
@@ -233,18 +233,6 @@ def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
     with noting_failure(connection), open_cursor(connection) as cursor:
         _send(cursor, _text(connection, name, params), params)
-
-
-def execute_atomically(
-    connection: Executor, names: Sequence[str], params: Mapping[str, Any]
-) -> None:
-    """Execute statements in one transaction, even through a pooler in statement mode."""
-    if isinstance(connection, StatelessConnection) and not is_in_transaction(connection):
-        StatelessCursor(connection).execute_together([(statement(name), params) for name in names])
-        return
-    with open_transaction(connection):
-        for name in names:
-            execute(connection, name, params)
 
 
 def execute_alone(connection: Executor, command: str) -> None:

@@ -255,18 +255,16 @@ RETURNING enqueue_counts.quota_id
 
 -- quotas/inspect_quota_tables: tell from the catalog what this role can learn about quotas.
 --
--- This runs in the caller's transaction, so it must not fail if a table, a column or a privilege is missing.
+-- This runs in the caller's transaction, so it must not fail if a table or a privilege is missing.
 --
 -- Returns `state`, which is one of:
---   empty     no quota exists, or the tables predate admit_jobs;
+--   empty     no quota exists;
 --   denied    a quota may exist, but this role may not run admit_jobs;
 --   hidden    a quota may exist that row-level security hides from this transaction;
 --   readable  has_quotas has the answer.
 -- Locks   nothing.
 SELECT CASE
-    WHEN NOT EXISTS (
-        SELECT FROM pg_attribute WHERE attrelid = tables.quotas AND attname = 'backlog_counted_at'
-    ) THEN 'empty'
+    WHEN tables.quotas IS NULL THEN 'empty'
     -- A table without pages has never had a row, or was vacuumed after its last one.
     WHEN pg_relation_size(tables.quotas) + pg_relation_size(tables.tenants) = 0 THEN 'empty'
     WHEN (

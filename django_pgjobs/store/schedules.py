@@ -242,26 +242,14 @@ def advance_schedules(
     execute(connection, "schedules/advance_schedules", params)
 
 
-def find_timezone(connection: Executor, name: str, tenant_id: int) -> str | None:
-    """Return the time zone of a schedule, or None if there is no such schedule."""
-    params = {"name": name, "tenant_id": tenant_id}
-    zones: list[str] = fetch_values(connection, "schedules/find_timezone", params)
-    return zones[0] if zones else None
-
-
-def may_set_column(connection: Executor, name: str) -> bool:
-    """Return whether a column has been migrated, and granted to this database role."""
-    return any(fetch_values(connection, "schedules/may_set_column", {"name": name}))
+def may_set_key_order(connection: Executor) -> bool:
+    """Return whether that column has been migrated, and granted to this database role."""
+    return any(fetch_values(connection, "schedules/may_set_key_order", {}))
 
 
 def set_key_order(connection: Executor, schedule_id: int, key_order: str | None) -> None:
     """Store the order of the dict keys in a schedule's payload."""
     execute(connection, "schedules/set_key_order", {"id": schedule_id, "key_order": key_order})
-
-
-def has_one_at_a_time(connection: Executor) -> bool:
-    """Return whether the column ``one_at_a_time`` has been migrated."""
-    return any(fetch_values(connection, "schedules/has_one_at_a_time", {}))
 
 
 def set_tenant_key(connection: Executor, *, name: str, tenant_id: int, key: str) -> None:

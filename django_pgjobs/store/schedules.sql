@@ -150,10 +150,11 @@ enqueued AS (
         coalesce(cron_schedules.priority, given.priority),
         coalesce(cron_schedules.max_attempts, given.max_attempts),
         given.meta || jsonb_strip_nulls(jsonb_build_object(
-            'tenant_key', whole.columns -> 'tenant_key',
-            'key_order', CASE WHEN cron_schedules.owner = '' THEN whole.columns -> 'key_order' END,
+            'tenant_key', cron_schedules.tenant_key,
+            -- Read through the row, so that a manual run works on the previous release's schema.
+            'key_order', CASE WHEN cron_schedules.owner = '' THEN to_jsonb(cron_schedules) -> 'key_order' END,
             'expires_in', CASE WHEN @has_key(given) THEN extract(epoch FROM cron_schedules.expires)::float8 END,
-            'exclusive', CASE WHEN cron_schedules.overlap <> 'allow' OR whole.columns -> 'one_at_a_time' = 'true' THEN cron_schedules.id END
+            'exclusive', CASE WHEN cron_schedules.overlap <> 'allow' OR cron_schedules.one_at_a_time THEN cron_schedules.id END
         )),
         given.@FIRED EXCLUDE (queue_name, priority, max_attempts, meta),
         statement_timestamp(),
@@ -170,8 +171,6 @@ enqueued AS (
     JOIN given ON given.schedule_id = recorded.schedule_id
         AND given.slot_at = recorded.slot_at
     JOIN cron_schedules ON cron_schedules.id = recorded.schedule_id
-    -- Read through the row, so that a manual run works before those columns are migrated.
-    CROSS JOIN LATERAL to_jsonb(cron_schedules) AS whole (columns)
     RETURNING jobs_active.id,
         jobs_active.queue_name,
         jobs_active.status
@@ -294,39 +293,14 @@ FROM unnest(
 WHERE cron_schedules.id = moved.id
 
 
--- schedules/find_timezone: find the time zone of a schedule.
---
--- name       text
--- tenant_id  bigint
---
--- Returns `timezone`, or no row.
--- Index   cron_schedules_name
-SELECT cron_schedules.timezone
-FROM cron_schedules
-WHERE cron_schedules.name = %(name)s::text
-    AND cron_schedules.tenant_id = %(tenant_id)s::bigint
-
-
--- schedules/may_set_column: check whether a column exists, and this role may write it.
---
--- name  text
+-- schedules/may_set_key_order: check whether the column key_order exists, and this role may write it.
 --
 -- Returns one boolean, or no row before the column's migration.
 -- Locks   nothing.
 SELECT has_column_privilege(pg_attribute.attrelid, pg_attribute.attnum, 'UPDATE') AS may_set
 FROM pg_attribute
 WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
-    AND pg_attribute.attname = %(name)s::text
-
-
--- schedules/has_one_at_a_time: check whether the column one_at_a_time exists.
---
--- Returns true, or no row before the column's migration.
--- Locks   nothing.
-SELECT true AS is_migrated
-FROM pg_attribute
-WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
-    AND pg_attribute.attname = 'one_at_a_time'
+    AND pg_attribute.attname = 'key_order'
 
 
 -- schedules/set_key_order: store the order of the dict keys in a schedule's payload.

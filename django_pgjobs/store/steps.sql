@@ -232,7 +232,7 @@ finished AS MATERIALIZED (
     FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
 ),
 superseded AS MATERIALIZED (
-    SELECT @cause_id(job) AS successor_id
+    SELECT job.cause_id AS successor_id
     FROM finished AS job
     WHERE %(kind)s::text = 'job' AND @was_superseded(job)
 ),

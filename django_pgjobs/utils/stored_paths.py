@@ -1,4 +1,4 @@
-"""Module paths that only stored data uses: the pickles in a cache, and the classes of errors.
+"""Module paths that only stored data uses: older pickles in a cache, and the classes of errors.
 
 No file has such a path. A placeholder in ``sys.modules`` finds the class where it is defined.
 """

@@ -12,7 +12,6 @@ The module also reports the process's memory use.
 from __future__ import annotations
 
 import logging
-import os
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -20,8 +19,9 @@ from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from contextvars import Context
 from datetime import timedelta
-from pathlib import Path
 from typing import Any, Final
+
+import psutil
 
 from ..utils.script_prefix import apply_script_prefix
 
@@ -143,12 +143,5 @@ class StallDetector:
 
 
 def resident_bytes() -> int:
-    """Return this process's resident memory, or its peak if the system reports only that."""
-    try:
-        pages = int(Path("/proc/self/statm").read_bytes().split()[1])
-    except OSError:
-        import resource  # noqa: PLC0415 - not on every system
-
-        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return peak if sys.platform == "darwin" else peak * 1024
-    return pages * os.sysconf("SC_PAGE_SIZE")
+    """Return this process's resident memory."""
+    return psutil.Process().memory_info().rss

@@ -18,19 +18,16 @@ def test_a_pickle_finds_the_class_of_a_handles_state():
     assert resolve_name("django_pgjobs.producer.enqueued:JobState") is job_states.JobState
 
 
-def test_a_result_that_does_not_fit_is_pickled_by_its_stored_path():
+def test_a_new_pickle_names_the_module_that_has_the_class():
     misfit = Misfit("A field is missing.", {"net": 3})
 
     data = pickle.dumps(misfit)
 
     assert pickle.loads(data) == misfit  # noqa: S301 - our own
-    assert b"django_pgjobs.definitions.attempts.results" in data
+    assert b"django_pgjobs.handler.results" in data
 
 
 def test_a_pickled_tenant_keeps_its_key():
-    data = pickle.dumps(HashedTenant.of("acme"))
-
-    tenant = pickle.loads(data)  # noqa: S301 - our own
+    tenant = pickle.loads(pickle.dumps(HashedTenant.of("acme")))  # noqa: S301 - our own
 
     assert (tenant, tenant.key) == (tenant_number("acme"), "acme")
-    assert b"django_pgjobs.parsing.tenants" in data

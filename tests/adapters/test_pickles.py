@@ -26,12 +26,11 @@ def reloaded(value):
     return pickle.loads(pickle.dumps(value))  # noqa: S301 - our own
 
 
-def test_a_pickled_handle_names_no_new_module(db):
+def test_a_pickled_handle_names_no_adapter(db):
     handle = get_job(noop.enqueue().id)
 
     data = pickle.dumps([handle, handle.read_output(), Batch(1)])
 
-    assert b"handles" not in data
     assert b"adapters" not in data
 
 

@@ -66,12 +66,12 @@ def post_three_times(client, form):
 
     post_save.connect(post_meanwhile, FormPost)
     try:
-        first = post()
+        post()
     finally:
         post_save.disconnect(post_meanwhile, FormPost)
     entries = AuditEntry.objects.count()
 
-    assert (post(), AuditEntry.objects.count()) == (first, entries)
+    assert ("already submitted" in str(post()), AuditEntry.objects.count()) == (True, entries)
     assert [("already submitted" in said, added) for said, added in overlapping] == [(True, 0)]
 
 

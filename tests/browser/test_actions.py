@@ -121,7 +121,7 @@ def test_a_double_click_enqueues_one_job(visitor, connection):
         with page.expect_request(lambda request: request.method == "POST"):
             other_tab.evaluate("new BroadcastChannel('again').postMessage('')")
 
-    expect(page.get_by_text("The job was enqueued.")).to_have_count(1)
+    expect(page.get_by_text("This form was already submitted.")).to_have_count(1)
     assert page.url.endswith(f"/{ActiveJob.objects.get().pk}/change/")
 
 

@@ -16,13 +16,14 @@ from django_pgjobs import job
 from django_pgjobs.celery import with_delay
 
 def bare(function):
+    @functools.wraps(function)
     def wrapper():
         return function()
     return wrapper
 
 class Locked:
     def __init__(self, function):
-        self.function = function
+        functools.update_wrapper(self, function)
     def __call__(self): ...
 """
 
@@ -60,7 +61,6 @@ def test_a_decorator_above_job(declare, monkeypatch, source, count):
     [
         ("PGJOBS_CONCURRENCY", 4, {}, 1),
         ("PGJOBS_CONCURENCY", 4, {}, 1),
-        ("PGJOBS_WORKER_CONCURRENCY", 4, {}, 1),
         ("PG_JOBS", {"CONCURRENCY": 4}, {}, 1),
         ("DJANGO_PGJOBS", {"CONCURRENCY": 4}, {"LISTEN": True}, 1),
         ("PGJOBS_SETTINGS", {"CONCURRENCY": 4}, {}, 1),

@@ -70,22 +70,13 @@ def test_a_default_needs_no_setting_and_an_explicit_value_wins(name, default, ot
     assert read({name.upper(): ""}) == default
 
 
-@pytest.mark.parametrize("version", ["0.14", "0.14\n"])
-def test_the_defaults_that_the_last_release_recommended_are_ignored(version):
-    assert PgJobsSettings.from_mapping({"DEFAULTS": version}) == PgJobsSettings.from_mapping({})
-
-
-@pytest.mark.parametrize("version", ["0.13", "0.15", "", None, 0.14, {"MAX_ATTEMPTS": 3}])
-def test_another_version_of_the_defaults_is_refused_with_its_upgrade_step(version):
-    with pytest.raises(ImproperlyConfigured, match=r"DEFAULTS.*0\.14\.4.*'0\.14'.*changelog"):
-        PgJobsSettings.from_mapping({"DEFAULTS": version})
-
-
 @pytest.mark.parametrize("value", [True, False])
-@pytest.mark.parametrize("key", ["REQUIRE_SELECTION", "RETRY_AFTER_EXPIRY", "ENCRYPTION_KEY"])
+@pytest.mark.parametrize(
+    "key", ["DEFAULTS", "REQUIRE_SELECTION", "RETRY_AFTER_EXPIRY", "ENCRYPTION_KEY"]
+)
 def test_an_unknown_key_is_refused_and_points_to_the_changelog(key, value):
     with pytest.raises(ImproperlyConfigured, match=f"{key}.*changelog"):
-        PgJobsSettings.from_mapping({"DEFAULTS": "0.14", key: value})
+        PgJobsSettings.from_mapping({key: value})
 
 
 def test_the_guide_says_how_long_retries_last():

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from pathlib import Path
 
 import pytest
 from django.db import InternalError, connections, transaction
 
-import django_pgjobs
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.monitoring.explain import explain
@@ -105,21 +103,6 @@ def test_the_planner_prunes_old_partitions():
     assert [f"{day:%Y%m%d}" in plan for day in days] == [True, False]
     # A removed subplan was planned first, and only pruned at execution.
     assert not re.search(r"Subplans Removed.: [1-9]", plan)
-
-
-@pytest.mark.slow
-def test_nothing_calls_the_functions_that_are_falsely_immutable():
-    """They stay in the schema, and in the grants, only for older releases."""
-    package = Path(django_pgjobs.__file__).parent
-    users = {
-        path.relative_to(package).as_posix()
-        for path in package.rglob("*")
-        if path.suffix in {".py", ".sql"}
-        and "migrations" not in path.relative_to(package).parts
-        and re.search(r"\b(time_ago|end_of_job)\b", path.read_text(encoding="utf-8"))
-    }
-
-    assert users == {"schema/functions/end_of_job.sql", "schema/functions/time_ago.sql"}
 
 
 def test_a_timeout_is_recognized_behind_a_profilers_own_error(tables):

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
 from datetime import timedelta
@@ -84,11 +85,14 @@ def atomic_once(*, label: str):
 # The event loop has free slots, so the gated jobs are claimed together, and all but one blocked.
 @job(limits=[Limit("outages", concurrency=1)])
 async def limited(*, label: str):
+    # A handoff needs a claimer that has had time to become idle.
+    await asyncio.sleep(0.05)
     return run(label)
 
 
 @job(group_by="key")
 async def grouped(*, label: str, key: int):
+    await asyncio.sleep(0.05)
     return run(label)
 
 

@@ -254,7 +254,9 @@ def _observe(played, part, needs_of_runs):
         for statement in dict.fromkeys(statements):
             is_reliable = all(statement in run for run in alike)
             has_rows = all(any(one.has_rows for one in run if one == statement) for run in alike)
-            point = Point(part, replace(statement, has_rows=has_rows), needs, is_reliable)
+            # After an outage, a worker makes no handoff for a minute.
+            to_repeat = NEW_PROCESS if statement.name.endswith("end_handoff") else needs
+            point = Point(part, replace(statement, has_rows=has_rows), to_repeat, is_reliable)
             yield (is_reliable, needs != NEW_PROCESS, has_rows, not needs), point
 
 

@@ -9,7 +9,7 @@ import pytest
 from django.db import ProgrammingError, connection, transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.migrations._sql import read_sql, run_script
+from django_pgjobs.migrations._sql import run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
@@ -18,7 +18,7 @@ from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
 from tests.producer.guards.lookups import production_lookups
-from tests.releases.schemas import revert_to_format_12
+from tests.releases.schemas import revert_to_previous_release
 from tests.security.roles import create_role
 
 __all__ = ["production_lookups"]
@@ -93,7 +93,7 @@ def test_a_data_migration_can_enqueue_before_the_function_exists():
 
 
 def test_a_producer_can_enqueue_on_the_schema_of_an_earlier_release():
-    revert_to_format_12()
+    revert_to_previous_release()
 
     noop.enqueue()
     enqueue_many([noop.prepare()] * 2)
@@ -101,15 +101,6 @@ def test_a_producer_can_enqueue_on_the_schema_of_an_earlier_release():
     check_grouped_enqueue()
 
     assert query("SELECT count(*) FROM jobs_active") == [(4 + MIN_JOBS_FOR_COPY,)]
-
-
-def test_a_projects_own_job_key_is_left_alone():
-    run_script(connection, read_sql(f"{MIGRATION}.down"))
-    query("CREATE FUNCTION job_key(jsonb, VARIADIC text[]) RETURNS text RETURN 'own'")
-
-    run_script(connection, read_sql(f"{MIGRATION}.up"))
-
-    assert query("SELECT job_key('{}', 'a'), pgjobs_key('{}', 'a')") == [("own", "a=null")]
 
 
 @pytest.mark.parametrize("is_granted", [True, False])

@@ -35,7 +35,7 @@ from django_pgjobs.producer.guards import privileges
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.testing import make_job, run_jobs
 from tests.app.jobs import noop
-from tests.releases.schemas import revert_to_format_12
+from tests.releases.schemas import revert_to_previous_release
 from tests.security.roles import create_role
 
 pytestmark = pytest.mark.django_db
@@ -151,7 +151,7 @@ def test_a_schedule_passes_the_key_on(whose, way):
 
 
 def test_jobs_and_schedules_work_before_migrate():
-    revert_to_format_12()
+    revert_to_previous_release()
 
     operations.put_schedule(noop, name="daily", cron="@daily", tenant=ORG)
 

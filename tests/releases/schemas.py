@@ -1,16 +1,23 @@
-"""Give the test database the schema of an earlier release, within the test's transaction."""
+"""The schema and the rows of earlier releases, within the test's transaction."""
 
 from __future__ import annotations
 
+import re
+
 from django.db import connection
 
-from django_pgjobs.migrations._sql import FOLDER, run_script
+from django_pgjobs.migrations._sql import read_sql, run_script
 
-_LAST_OF_FORMAT_12 = "0035_mail_index.down.sql"
+_LATEST = read_sql("0055_workflows.up")
 
 
-def revert_to_format_12():
-    """Undo every migration since 0.10. Code that works on that schema must go on working."""
-    for path in sorted(FOLDER.glob("*.down.sql"), reverse=True):
-        if path.name > _LAST_OF_FORMAT_12:
-            run_script(connection, path.read_text())
+def revert_to_previous_release():
+    """Drop the latest migration's columns, which a project's data migration may run without."""
+    for table, additions in re.findall(r"ALTER TABLE (\w+) (.*);", _LATEST):
+        drops = [f"DROP COLUMN {name}" for name in re.findall(r"ADD COLUMN (\w+)", additions)]
+        run_script(connection, f"ALTER TABLE {table} {', '.join(drops)};")
+
+
+def migrate_old_rows():
+    """Run the statements of the latest migration that give old rows today's shapes."""
+    connection.cursor().execute(_LATEST.partition("DROP TRIGGER")[0])

@@ -30,7 +30,7 @@ def test_the_checksums_are_those_of_the_newest_release(code_of):
     released = {
         path.relative_to(folder).as_posix(): checksum(path)
         for path in folder.rglob("[0-9]*")
-        if path.suffix in {".py", ".sql"}
+        if path.suffix in {".py", ".sql"} and not path.name.endswith(".down.sql")
     }
 
     assert released == CHECKSUMS

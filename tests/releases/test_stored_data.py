@@ -116,6 +116,7 @@ def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, si
     if release.format >= 13:
         assert any(schedule["tenant_key"] for schedule in before["cron_schedules"])
 
+    site.settings = site.settings.replace(WITH_DEFAULTS, "")
     site.manage("migrate")
 
     after = site.rows()
@@ -132,6 +133,19 @@ def test_everything_survives_and_the_waiting_jobs_run(release, line, code_of, si
     assert site.schema() == new_schema
     site.finish(ids)
     assert set(next_runs) <= set(site.values(NEXT_RUNS))
+
+
+@pytest.mark.parametrize("release", sample([FORMAT_1, FORMAT_2, RELEASES[-1]]), ids=str)
+def test_the_tables_of_an_older_release_can_be_uninstalled(code_of, site, release):
+    site.manage("migrate", "django_pgjobs", code=code_of(release))
+
+    site.manage("migrate", "django_pgjobs", "zero")
+
+    assert not site.values(
+        "SELECT relname::text FROM pg_class WHERE relnamespace = 'public'::regnamespace "
+        "AND relname !~ '^(django|auth)_' UNION ALL "
+        "SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace"
+    )
 
 
 def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):

@@ -9,10 +9,10 @@ from uuid import UUID, uuid4
 
 import pytest
 from django.db import connection
-from django.db.migrations.executor import MigrationExecutor
 
 from django_pgjobs import Snooze
 from django_pgjobs.checks import check_stored_schedules
+from django_pgjobs.migrations._sql import read_sql
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.internal import JobDeclaration
 from django_pgjobs.testing import advance, run_jobs
@@ -21,7 +21,6 @@ from tests.app.jobs import fail_once, noop
 from tests.releases.catalog import last_of_format
 
 DAY = timedelta(days=1)
-FORMAT_18 = [("django_pgjobs", "0053_plans")]
 
 
 def upgrade(*, declared_queue, has_marks=False):
@@ -29,9 +28,8 @@ def upgrade(*, declared_queue, has_marks=False):
     JobDeclaration.objects.update(queue_name=declared_queue)
     if not has_marks:
         connection.cursor().execute("UPDATE jobs_active SET meta = meta - 'expiring_claim'")
-    MigrationExecutor(connection).migrate(FORMAT_18)
-    executor = MigrationExecutor(connection)
-    executor.migrate(executor.loader.graph.leaf_nodes("django_pgjobs"))
+    _, _, changes_of_rows = read_sql("0054_defaults.up").partition("\n-- Up to 0.14, a site")
+    connection.cursor().execute("--" + changes_of_rows.partition("ALTER TABLE")[0])
 
 
 @pytest.mark.django_db
@@ -183,5 +181,6 @@ def test_a_site_of_format_18_is_upgraded(site, code_of, tmp_path, defaults, expe
     site.path.append(tmp_path)
     site.settings = f"PGJOBS['JOB_MODULES'] = ['late_jobs']\n{defaults}"
     site.run(STORE, code=old)
+    site.settings = "PGJOBS['JOB_MODULES'] = ['late_jobs']"
 
     assert json.loads(site.run(UPGRADE)) == expected

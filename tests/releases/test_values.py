@@ -98,6 +98,7 @@ def jobs(site, tmp_path):
 def test_the_values_of_a_release_arrive_with_their_types(site, code_of, release, line):
     site.settings += line
     site.run(IMPORTS + WRITE, code=code_of(release))
+    site.settings = site.settings.replace(WITH_DEFAULTS, "")
     site.manage("migrate")
 
     assert site.run(IMPORTS + FINISH).splitlines() == EXPECTED

@@ -41,18 +41,17 @@ def test_the_generated_functions_are_up_to_date():
     assert [path for path in files if path.read_text() != files[path]] == [], "Run make schema."
 
 
-def test_a_fixed_name_is_replaced_in_place_and_can_be_restored(db, monkeypatch):
+def test_a_fixed_name_is_replaced_in_place(db, monkeypatch):
     edited = read_functions()["pgjobs_key"].replace("RETURN key", "RETURN upper(key)")
     shipped = read_functions()
     monkeypatch.setattr(schema, "read_definitions", lambda paths: shipped)
     monkeypatch.setattr(schema, "is_released", lambda path: False)
     monkeypatch.setattr(schema, "read_functions", lambda: shipped | {"pgjobs_key": edited})
 
-    up, down = schema.generate_functions().values()
+    (script,) = schema.generate_functions().values()
+    run_script(default, script)
 
-    for script, key in ((up, "A=NULL"), (down, "a=null")):
-        run_script(default, script)
-        assert query_value("SELECT pgjobs_key('{}', 'a')") == key
+    assert query_value("SELECT pgjobs_key('{}', 'a')") == "A=NULL"
 
 
 @pytest.mark.parametrize(

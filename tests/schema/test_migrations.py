@@ -1,13 +1,21 @@
-"""The migration runs forward and backward, in any schema and database."""
+"""The migration runs forward, and back to zero, in any schema and database."""
 
 from __future__ import annotations
 
 import psycopg
 import pytest
-from django.core.management import call_command
-from django.db import connections
+from django.core.management import CommandError, call_command
+from django.db import InternalError, connections
 
-from tests.schema.migrating import address_of, alias, migrate, relations
+from tests.schema.migrating import (
+    SQUASHED,
+    address_of,
+    alias,
+    migrate,
+    migrate_unsquashed,
+    read_catalog,
+    relations,
+)
 
 __all__ = ["alias"]
 
@@ -23,6 +31,45 @@ def test_reversing_leaves_nothing_and_reapplying_gives_the_same_schema(transacti
     migrate(alias)
     assert relations(address_of(alias)) == made
     assert ("jobs_active", "r") in made
+
+
+@pytest.mark.slow
+def test_any_other_backward_target_is_refused(transactional_db, alias):
+    migrate(alias)
+    made = read_catalog(address_of(alias))
+
+    with pytest.raises(CommandError, match=r"forward only.*0055_workflows"):
+        migrate(alias, SQUASHED)
+
+    assert read_catalog(address_of(alias)) == made
+    call_command("migrate", "django_pgjobs", database=alias, check_unapplied=True)
+
+
+@pytest.mark.slow
+def test_uninstalling_leaves_what_only_has_one_of_our_names(transactional_db, alias):
+    migrate_unsquashed(alias, "0003_data_moves")
+    with psycopg.connect(address_of(alias), autocommit=True) as connection:
+        connection.execute("CREATE TABLE pgjobs_steps (id int, text text)")
+        connection.execute("CREATE FUNCTION pgjobs_key() RETURNS int RETURN 1")
+
+        migrate(alias, "zero")
+
+        assert connection.execute("SELECT pgjobs_key()").fetchone() == (1,)
+    assert relations(address_of(alias)) == [("pgjobs_steps", "r")]
+
+
+@pytest.mark.slow
+def test_uninstalling_drops_no_view_of_the_project_and_can_be_repeated(transactional_db, alias):
+    migrate(alias)
+    with psycopg.connect(address_of(alias), autocommit=True) as connection:
+        connection.execute("CREATE VIEW report AS SELECT count(*) FROM jobs_completed")
+        with pytest.raises(InternalError, match="report"):
+            migrate(alias, "zero")
+        connection.execute("DROP VIEW report")
+
+    migrate(alias, "zero")
+
+    assert relations(address_of(alias)) == []
 
 
 @pytest.mark.slow
@@ -93,12 +140,3 @@ def test_models_and_migrations_agree(db, capsys):
     call_command("makemigrations", "django_pgjobs", check=True, dry_run=True, verbosity=1)
 
     assert "No changes detected" in capsys.readouterr().out
-
-
-def test_the_files_of_a_migration_come_in_pairs():
-    from django_pgjobs.migrations._sql import FOLDER
-
-    names = [path.name.removesuffix(".up.sql") for path in FOLDER.glob("*.up.sql")]
-
-    assert names
-    assert all((FOLDER / f"{name}.down.sql").exists() for name in names)

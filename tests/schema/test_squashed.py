@@ -54,23 +54,6 @@ def test_a_new_database_takes_one_step_and_has_only_todays_functions(described, 
     assert read_catalog(address_of(alias)) == described
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param("0044_plans", marks=pytest.mark.slow),
-        pytest.param("0001_initial", marks=pytest.mark.exhaustive),
-    ],
-)
-def test_a_new_database_can_go_back_to_an_old_migration_and_forward_again(described, alias, name):
-    migrate(alias)
-
-    migrate(alias, name)
-
-    assert "pgjobs_origin" not in connections[alias].introspection.table_names()
-    migrate(alias)
-    assert read_catalog(address_of(alias)) == described
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("is_finished", [True, False])
 def test_unapplying_drops_the_cached_plans_of_all_releases(transactional_db, alias, is_finished):

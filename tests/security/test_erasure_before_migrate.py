@@ -8,12 +8,12 @@ from django_pgjobs import enqueue_batch
 from django_pgjobs.models import JobBatch
 from django_pgjobs.operations import Person, erase
 from tests.app.jobs import noop
-from tests.releases.schemas import revert_to_format_12
+from tests.releases.schemas import revert_to_previous_release
 
 
 @pytest.fixture
 def released_schema(db):
-    revert_to_format_12()
+    revert_to_previous_release()
 
 
 def test_a_batch_name_is_erased_and_a_longer_one_is_reported(released_schema):

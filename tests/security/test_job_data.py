@@ -36,7 +36,8 @@ NAMES = re.findall(
     pgjobs_steps.replayed_as pgjobs_steps.unsuccessful cron_schedules.missed_slots
     pgjobs_origin.clients pgjobs_origin.cluster_id
     pgjobs_origin.database_name pgjobs_origin.storage_id
-    pgjobs_form_posts.digest pgjobs_form_posts.result pgjobs_declarations.tenant_by key_order
+    pgjobs_form_posts.digest pgjobs_form_posts.result pgjobs_form_posts.redirect_path
+    pgjobs_declarations.tenant_by key_order
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

@@ -17,6 +17,7 @@ from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import echo, fail, noop
 from tests.docs.blocks import DOCS
+from tests.releases.schemas import migrate_old_rows
 from tests.store import calls
 
 pytestmark = pytest.mark.django_db
@@ -41,8 +42,13 @@ def recently():
     ids=["reworded", "written by 0.6"],
 )
 def rewrite(request):
-    """Leave only the columns of finished jobs, or only their messages."""
-    return lambda: CompletedJob.objects.update(**request.param)
+    """Leave only the columns of finished jobs, or only their messages and then migrate."""
+
+    def rewrite():
+        CompletedJob.objects.update(**request.param)
+        migrate_old_rows()
+
+    return rewrite
 
 
 @pytest.mark.parametrize(

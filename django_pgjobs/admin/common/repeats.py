@@ -1,8 +1,9 @@
 """A form acts once, however often it is posted.
 
 Every form of a page gets a random token. A post *repeats* another if it has the same token, user,
-URL and values. The first records itself before it acts, and adds its redirect and its messages
-afterward. A repeat waits for those, and shows them. A refused post removes its record, and a post
+URL and values. The first records itself before it acts, and adds the path of its redirect
+afterward. A repeat waits for that, and follows it. No message or query string is stored, because
+those may quote the form's values. A refused post removes its record, and a post
 without a token, such as a script's, has none.
 
 The record doesn't share the action's transaction, because an action may have several, on several
@@ -16,10 +17,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import wraps
-from hashlib import sha256, shake_256
-from operator import xor
+from hashlib import sha256
 from time import monotonic, sleep
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from django.contrib import admin, messages
 from django.contrib.messages.storage.base import Message
@@ -27,7 +28,6 @@ from django.db import Error, IntegrityError
 from django.db.models import QuerySet
 from django.db.models.functions import Now
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils.safestring import SafeData, SafeString
 
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
@@ -59,8 +59,7 @@ def act_once(page: admin.ModelAdmin[Any], view: View) -> View:
 
 def _post_once(request: HttpRequest, act: Callable[[], HttpResponse]) -> HttpResponse:
     posted = [request.user.pk, request.get_full_path(), sorted(request.POST.lists())]
-    secret = json.dumps(posted, default=str).encode()
-    digest = sha256(secret).hexdigest()
+    digest = sha256(json.dumps(posted, default=str).encode()).hexdigest()
     # Some views refuse a field that they don't know.
     values = request.POST.copy()
     del values[TOKEN_FIELD]
@@ -76,9 +75,11 @@ def _post_once(request: HttpRequest, act: Callable[[], HttpResponse]) -> HttpRes
             is_first = False
         if is_first:
             record = FormPost.objects.using(post._state.db).filter(pk=digest)
-            return _act(request, act, record, secret)
-        if post.result is not None:
-            return _show_result(request, _mask(bytes(post.result), secret))
+            return _act(request, act, record)
+        if post.redirect_path or post.result:
+            text = _("This form was already submitted. The audit log shows what it did.")
+            messages.info(request, text)
+            return HttpResponseRedirect(post.redirect_path or overview_url(request))
         if monotonic() > deadline:
             text = _(
                 "This form was already submitted, but its result is not known yet. Check the "
@@ -95,12 +96,9 @@ def _record(digest: str) -> tuple[FormPost, bool]:
 
 
 def _act(
-    request: HttpRequest,
-    act: Callable[[], HttpResponse],
-    record: QuerySet[FormPost],
-    secret: bytes,
+    request: HttpRequest, act: Callable[[], HttpResponse], record: QuerySet[FormPost]
 ) -> HttpResponse:
-    """Run the view, and store its result unless it has refused the post."""
+    """Run the view, and store where it leads unless it has refused the post."""
     earlier_count = len(_peek_at_messages(request))
     with collect_entries() as audit_entries:
         try:
@@ -115,31 +113,10 @@ def _act(
     # A project's own action may write no audit log entry, so its answer counts too.
     only_complains = said and all(message.level >= messages.WARNING for message in said)
     if audit_entries or (response.has_header("Location") and not only_complains):
-        location = response.get("Location", request.get_full_path())
-        stored = [
-            [message.level, message.message, isinstance(message.message, SafeData)]
-            for message in said
-        ]
-        record.update(result=_mask(json.dumps([location, stored]).encode(), secret))
+        record.update(redirect_path=urlsplit(response.get("Location", "")).path or request.path)
     else:
         record.delete()
     return response
-
-
-def _mask(result: bytes, secret: bytes) -> bytes:
-    """Encrypt or decrypt a result, which may quote the form's values, with a one-time key."""
-    key = shake_256(secret).digest(len(result))
-    return bytes(map(xor, result, key))
-
-
-def _show_result(request: HttpRequest, result: bytes) -> HttpResponse:
-    location, said = json.loads(result)
-    # After a double click, the browser may or may not have the first answer's messages.
-    waiting = _peek_at_messages(request)
-    for level, text, is_html in said:
-        if Message(level, text) not in waiting:
-            messages.add_message(request, level, SafeString(text) if is_html else text)
-    return HttpResponseRedirect(location)
 
 
 def _peek_at_messages(request: HttpRequest) -> list[Message]:

@@ -25,8 +25,8 @@ from ..schedules.list_page import in_state
 
 _SCHEDULES_AT_MOST: Final = 5
 
-#: The model has no such field, because the column is missing until its migration has run.
-_TENANT_KEY: Final = RawSQL("to_jsonb(cron_schedules) ->> 'tenant_key'", ())
+#: The model has no such field. See definitions/tenancy/schedule_keys.py.
+_TENANT_KEY: Final = RawSQL("cron_schedules.tenant_key", ())
 
 #: A schedule's latest job is among this many runs, of which the later ones were skipped.
 _RUNS_READ: Final = 10

@@ -1,7 +1,7 @@
 """Build the job for a scheduled time (a "slot"), and read that time back from the job's meta.
 
 A ``Firing`` is the job that a schedule is about to enqueue. The handler sees its scheduled time as
-``context.slot``, a ``ScheduledSlot``. That object also carries an *origin*: what it knows from its
+``context.slot``, a ``ScheduledSlot``. That object also carries an *facts*: what it knows from its
 job besides its public fields, such as the time zone.
 """
 
@@ -15,13 +15,10 @@ from functools import cached_property
 from typing import Any, Final, Protocol, TypedDict
 from zoneinfo import ZoneInfo
 
-from django.db import connections
-
 from ...adapters.pickles import pickled_with
 from ...arguments.dict_order import describe_key_order
 from ...arguments.guards import GUARD_NAME
 from ...arguments.payloads import encode
-from ...conf import get_settings
 from ...cron.timetables import get_zone
 from ...schema.job_columns import DECLARED, carried_fields
 from ...schema.job_meta import (
@@ -34,8 +31,7 @@ from ...schema.job_meta import (
     read_meta,
     read_meta_entry,
 )
-from ...store.connections.blocking import read_outside_event_loop
-from ...store.schedules import Firing, find_timezone
+from ...store.schedules import Firing
 from ...utils.result_ids import new_token
 from ..definition import JobDefinition
 from ..privacy.encryption import decrypt_for_keys, encrypted_names
@@ -52,16 +48,14 @@ class Defaults:
     max_attempts: int
 
 
-class _Origin(TypedDict, total=False):
+class _JobFacts(TypedDict, total=False):
     """What a slot knows from its job. A dict, so that pickles name no other class."""
 
     timezone: str | None
     requested_at: datetime
-    tenant_id: int
-    shard: str | None
 
 
-@pickled_with("_origin")
+@pickled_with("_facts")
 @dataclass(frozen=True, kw_only=True)
 class ScheduledSlot:
     """The scheduled time for which a schedule enqueued a job.
@@ -80,45 +74,39 @@ class ScheduledSlot:
     is_all: bool = True
 
     @cached_property
-    def _origin(self) -> _Origin:
+    def _facts(self) -> _JobFacts:
         # Unlike a field, it is not stored when the slot is a job's argument.
         return {}
 
     def with_timezone(self, name: str) -> ScheduledSlot:
         """Return a copy that has this time zone, such as for a test."""
-        return _with_origin(replace(self), self._origin | {"timezone": get_zone(name).key})
+        return _with_facts(replace(self), self._facts | {"timezone": get_zone(name).key})
 
     @property
     def timezone(self) -> ZoneInfo:
         """The time zone that the schedule had when it enqueued the job.
 
-        If a release before 0.11 enqueued the job, each access queries the schedule's current zone.
-
         Raises:
-            LookupError: the schedule of such a job has been deleted, or the slot doesn't come
-                from ``context.slot`` or ``with_timezone()``.
+            LookupError: the slot doesn't come from ``context.slot`` or ``with_timezone()``.
         """
-        origin = self._origin
-        if name := origin.get("timezone"):
+        if name := self._facts.get("timezone"):
             return get_zone(name)
-        if "tenant_id" not in origin:
-            # Tenants may use the same name, so the name alone could find another one's zone.
-            raise LookupError(
-                f"This slot of schedule {self.schedule!r} has no time zone, because it was built "
-                "from its fields, as a job's argument is. Pass context.slot.timezone.key along "
-                "with it, and call slot.with_timezone() with that name."
-            )
-        return get_zone(_read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
+        # A guess could silently give the wrong date.
+        raise LookupError(
+            f"This slot of schedule {self.schedule!r} has no time zone, as when it was built "
+            "from its fields, like a job's argument. Pass context.slot.timezone.key along "
+            "with it, and call slot.with_timezone() with that name."
+        )
 
     @property
     def local_at(self) -> datetime:
         """The scheduled time in ``timezone``. For a manual run, the time of the request."""
-        instant = self.at or self._origin.get("requested_at") or datetime.now(UTC)
+        instant = self.at or self._facts.get("requested_at") or datetime.now(UTC)
         return instant.astimezone(self.timezone)
 
 
-def _with_origin(slot: ScheduledSlot, origin: _Origin) -> ScheduledSlot:
-    object.__setattr__(slot, "_origin", origin)
+def _with_facts(slot: ScheduledSlot, facts: _JobFacts) -> ScheduledSlot:
+    object.__setattr__(slot, "_facts", facts)
     return slot
 
 
@@ -212,9 +200,7 @@ def _idempotency_key(definition: JobDefinition | None, payload: str) -> str | No
     return definition.derive_unique_key(payload)
 
 
-def read_scheduled_slot(
-    meta: str | None, *, tenant_id: int = 0, shard: str | None = None, created_us: int = 0
-) -> ScheduledSlot | None:
+def read_scheduled_slot(meta: str | None, *, created_us: int = 0) -> ScheduledSlot | None:
     """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""
     if meta is None or read_meta_entry(meta, SCHEDULE) is None:
         return None
@@ -227,23 +213,7 @@ def read_scheduled_slot(
         missed=tuple(datetime.fromisoformat(slot) for slot in missed["slots"]),
         is_all=missed["is_all"],
     )
-    origin = _Origin(timezone=values.get(TIMEZONE), tenant_id=tenant_id, shard=shard)
+    facts = _JobFacts(timezone=values.get(TIMEZONE))
     if at is None:
-        origin["requested_at"] = _EPOCH + timedelta(microseconds=created_us)
-    return _with_origin(scheduled, origin)
-
-
-def _read_stored_zone(schedule: str, tenant_id: int, shard: str | None) -> str:
-    """Look up a schedule's time zone for a job that was enqueued without it. Safe in async code.
-
-    Raises:
-        LookupError: the schedule doesn't exist. A guess could silently give the wrong date.
-    """
-    alias = shard or get_settings().database
-    zone = read_outside_event_loop(lambda: find_timezone(connections[alias], schedule, tenant_id))
-    if zone is None:
-        raise LookupError(
-            f"The time zone of schedule {schedule!r} is unknown: it wasn't stored with this job, "
-            "and the schedule no longer exists. Create the schedule again, or cancel the job."
-        )
-    return zone
+        facts["requested_at"] = _EPOCH + timedelta(microseconds=created_us)
+    return _with_facts(scheduled, facts)

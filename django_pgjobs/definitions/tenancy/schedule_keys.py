@@ -4,8 +4,7 @@ A tenant that is identified by a UUID or a string, its *key*, gets a hash of tha
 In memory, such an id is a ``HashedTenant``: an int that also carries the key. An integer tenant is
 its own key, which is stored only if the integer could be mistaken for a hash. See keys.py.
 
-The key's column is deliberately not a field of ``CronSchedule``. Otherwise the model's queries
-would fail until ``migrate`` has added it, as in a data migration that creates a schedule.
+The key's column is not a field of the public model ``CronSchedule``.
 """
 
 from __future__ import annotations
@@ -25,12 +24,9 @@ def keep_schedule_key(alias: str, name: str, tenant: int, job_name: str) -> None
     # stored_key() formats the key for the column. None means that there is nothing to store.
     if stored_key(tenant) is None:
         return
-    connection = connections[alias]
     # The same text, unless the job encrypts its arguments and the key may be personal data.
-    key = key_to_store(tenant, registry.find(job_name))
-    # Skip the write if the column hasn't been migrated, or granted to this database role.
-    if key and schedules.may_set_column(connection, "tenant_key"):
-        schedules.set_tenant_key(connection, name=name, tenant_id=int(tenant), key=key)
+    if key := key_to_store(tenant, registry.find(job_name)):
+        schedules.set_tenant_key(connections[alias], name=name, tenant_id=int(tenant), key=key)
 
 
 def keep_key_on_save(

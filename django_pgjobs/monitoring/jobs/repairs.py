@@ -9,26 +9,24 @@ redrive can't get past it. A wait for another job or a batch is stored as a step
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 from django.db.models import Q, QuerySet
 
 from ...conf import get_connection
-from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...handler.steps.values import FAILED, StepCipher
+from ...handler.steps.values import FAILED
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep, is_unfinished, unreached_steps
 from ...operations.actions.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE, SAW_CANCELLATION
-from ...states import EndReason, JobStatus
+from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
 from ...store.steps import PATCH
 from ...utils.translation import gettext as _
 from ..database.findings import format_number
 from ..status.remedies import Action, Remedy, remedy
-from .steps import find_failed_step, steps_of
+from .steps import steps_of
 
 #: A sentence names this many steps, and counts the others.
 _MAX_NAMED_STEPS: Final = 20
@@ -42,23 +40,7 @@ def find_repeated_failure(job: BaseJob) -> JobStep | None:
         return None
     # The worker marks the step whose error ended the job with the number of that claim.
     fatal = steps_of(job).filter(fatal_claim=job.claims).defer("error").first()
-    return fatal or _find_unmarked_failure(job) or _find_outdated_wait(job)
-
-
-def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
-    """Return the step whose recorded error has the same class as the job's error.
-
-    This is for jobs that a worker of an older release ran, which didn't set ``fatal_claim``.
-    """
-    if job.status != JobStatus.DEAD or job.end_reason == EndReason.OUT_OF_ATTEMPTS:
-        return None
-    if (step := find_failed_step(job)) is None or step.result is None:
-        return None
-    with suppress(EncryptionKeyMissing, UndecodablePayload):
-        error = StepCipher(job.pk, job.tenant_id).decrypt(step.name, step.error or "")
-        if error["classes"][0] == job.error_class:
-            return step
-    return None
+    return fatal or _find_outdated_wait(job)
 
 
 def _find_outdated_wait(job: CompletedJob) -> JobStep | None:

@@ -18,7 +18,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import Q
 
-from ...adapters.pickles import pickled_from, unpickled_with_defaults
+from ...adapters.pickles import unpickled_with_defaults
 from ...arguments.attributes import ADDED_FIELD
 from ...arguments.payloads import ERASED, encode_value
 from ...conf import get_connection
@@ -109,7 +109,6 @@ class Person:
             )
 
 
-@pickled_from("django_pgjobs.operations")
 @unpickled_with_defaults
 @dataclass(slots=True, kw_only=True)
 class Erasure:

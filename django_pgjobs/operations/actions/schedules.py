@@ -73,7 +73,6 @@ from ..schedules.schedule_columns import (
     refuse_second_schedule,
     route_schedule,
     shard_of_schedule,
-    without_unmigrated_columns,
 )
 from .reasons import as_reason
 from .redrives import KeyLocked, key_lock_timeout
@@ -298,9 +297,7 @@ def _find_job(
 
 def _schedule_columns(schedule: Schedule, given_options: ScheduleOptions) -> dict[str, Any]:
     """Return the column values to store for a schedule, with its payload in plain text."""
-    columns = without_unmigrated_columns(
-        schedule.columns(default_timezone=django_settings.TIME_ZONE)
-    )
+    columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     # Store only the options that were passed. Copies of the job's own would go stale, and a
     # scheduler without the job's code reads those from its stored declaration.
     columns |= {"priority": given_options.priority, "max_attempts": given_options.max_attempts}

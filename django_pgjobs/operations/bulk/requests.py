@@ -118,12 +118,8 @@ def ask(
 
 
 def requested_filter(action: BulkAct) -> JobFilter:
-    """Return the requested filter.
-
-    A redrive that 0.14.4 or an earlier release has stored may have it in ``options``, and a list
-    of its jobs in ``wanted``.
-    """
-    return for_action(action.act, from_json(action.options.get("filter", action.wanted)))
+    """Return the requested filter."""
+    return for_action(action.act, from_json(action.wanted))
 
 
 def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:

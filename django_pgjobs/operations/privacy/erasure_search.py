@@ -242,7 +242,6 @@ class Search:
     def _search_records(self, location: DataLocation, known_job_ids: set[int]) -> None:
         """Search one table of records for the texts, except rows copied from the known jobs."""
         rows = _with_text(location.model.objects.all()).filter(self._may_have_text)
-        # Read only the needed columns, because a newer one is missing before ``migrate``.
         fields = location.model._meta.concrete_fields
         id_columns = [field.attname for field in fields if field.attname in _ID_COLUMNS]
         for position, row in enumerate(rows.values(*id_columns, *location.columns)):

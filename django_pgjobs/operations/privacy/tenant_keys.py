@@ -18,7 +18,7 @@ from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...schema.job_meta import TENANT_KEY
 from ...store.connections.hidden_values import bound_on_server
-from ...store.schedules import erase_tenant_keys, may_set_column
+from ...store.schedules import erase_tenant_keys
 from .task_search import PAGE_SIZE
 
 
@@ -45,7 +45,7 @@ class TenantKeys:
     def erase_from_schedules(self) -> None:
         """Erase the key from schedules. Call this before the search, so no new job gets it."""
         connection = get_connection()
-        if self._texts and may_set_column(connection, "tenant_key"):
+        if self._texts:
             with bound_on_server(connection):
                 erase_tenant_keys(connection, self._texts, self._tenants)
 

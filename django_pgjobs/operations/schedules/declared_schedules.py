@@ -34,7 +34,6 @@ from .schedule_columns import (
     encrypted_columns,
     find_schedule,
     shard_of_schedule,
-    without_unmigrated_columns,
 )
 
 
@@ -243,7 +242,7 @@ class _Synchronization:
 
     def _create(self, key: tuple[str, int], columns: dict[str, Any]) -> None:
         name, tenant = key
-        written = encrypted_columns(without_unmigrated_columns(columns), tenant)
+        written = encrypted_columns(columns, tenant)
         row = CronSchedule(name=name, tenant_id=tenant, owner=self._owner, **written)
         if self._writes:
             # Ignore a conflict, because two deploys may run at once.

@@ -31,7 +31,7 @@ from ...exceptions import (
 from ...models import CronSchedule
 from ...producer.guards.secrets import protect_arguments, warn_if_arguments_look_secret
 from ...shards import shard_for
-from ...store.schedules import has_one_at_a_time, may_set_column, set_key_order
+from ...store.schedules import may_set_key_order, set_key_order
 from ..all_shards import read_all_shards
 
 
@@ -52,22 +52,12 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
     return {**columns, "payload": json.loads(payload)}
 
 
-def without_unmigrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``columns`` with ``one_at_a_time`` unset if the table doesn't have that column yet.
-
-    That is the case in a data migration that runs before ours.
-    """
-    if columns["one_at_a_time"] and not has_one_at_a_time(connections[get_settings().database]):
-        return {**columns, "one_at_a_time": None}
-    return dict(columns)
-
-
 def keep_key_order(row: CronSchedule, payload: dict[str, Any]) -> None:
     """Store the order of the dict keys in ``payload``, which was just written to the row."""
     definition = registry.find(row.job_name)
     has_kwargs = definition is None or definition.parameters is None
     connection = connections[row._state.db or get_settings().database]
-    if has_several_keys(payload) and may_set_column(connection, "key_order"):
+    if has_several_keys(payload) and may_set_key_order(connection):
         order = describe_key_order(encode(payload), has_kwargs=has_kwargs)
         set_key_order(connection, row.pk, order)
 
@@ -105,7 +95,6 @@ def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str
     Unchanged times are left out: the table's trigger would treat another spelling of them as a
     change, and restart the schedule.
     """
-    # Leaving them out also suits a data migration that runs before ours add the later three.
     unchanged = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
     values = {name: value for name, value in written.items() if name not in unchanged}
     return values | {"next_run_at": None}

@@ -1,20 +1,15 @@
-"""Detect a decorator above ``@job``, which workers skip: they call the undecorated function."""
+"""Detect a decorator above ``@job``, which workers skip: they call the undecorated function.
+
+A decorator that doesn't use ``functools.wraps`` goes unnoticed, but leaves nothing to enqueue.
+"""
 
 from __future__ import annotations
 
-import gc
 import sys
-from inspect import getattr_static
-from types import FunctionType, MethodType, ModuleType
-from typing import Any, Final
+from inspect import getattr_static, unwrap
+from typing import Any
 
 from ...definitions.definition import JobDefinition
-
-#: How many references may lie between a wrapper and the job. A decorator adds two or three.
-_DEPTH: Final = 8
-
-#: How many objects are examined at each depth.
-_WIDTH: Final = 200
 
 
 def is_wrapped(definition: JobDefinition) -> bool:
@@ -27,31 +22,10 @@ def is_wrapped(definition: JobDefinition) -> bool:
         named_object = getattr_static(named_object, name, None)
     if type(named_object) is staticmethod:
         named_object = named_object.__func__
-    if type(named_object) is MethodType:
-        # A bound method, such as the job's enqueue, is not a wrapper.
-        return False
-    # Not isinstance(), because a proxy poses as the job.
-    if (
-        issubclass(type(named_object), JobRequest)
-        or named_object is definition.function
-        or not callable(named_object)
-    ):
-        return False
-    # Search breadth first through what the callable refers to, such as its closure, for the job.
-    reached: list[Any] = [named_object]
-    for _ in range(_DEPTH):
-        reached = [part for value in reached for part in _referenced_objects(value)][:_WIDTH]
-        if any(
-            issubclass(type(value), JobRequest) and value.definition is definition
-            for value in reached
-        ):
-            return True
-    return False
 
+    def is_job(value: object) -> bool:
+        # Not isinstance(), because a proxy poses as the job.
+        return issubclass(type(value), JobRequest)
 
-def _referenced_objects(value: Any) -> list[Any]:
-    """Return the objects that ``value`` refers to, without running its code."""
-    if type(value) is FunctionType:
-        # Not its globals, through which any function of the module reaches the job.
-        return [vars(value).get("__wrapped__"), *(value.__closure__ or ())]
-    return [] if issubclass(type(value), type | ModuleType) else gc.get_referents(value)
+    innermost = unwrap(named_object, stop=is_job)
+    return innermost is not named_object and getattr(innermost, "definition", None) is definition

@@ -18,7 +18,6 @@ from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.db import connections
 
-from ...adapters.pickles import pickled_from
 from ...adapters.task_objects import TaskResult, is_task_result
 from ...adapters.type_variables import TypeVar
 from ...conf import get_settings
@@ -87,7 +86,6 @@ class _StateCache:
 
 
 # Not frozen: that would make each enqueue slower.
-@pickled_from("django_pgjobs")
 @dataclass(slots=True, unsafe_hash=True)
 class EnqueuedJob(_StateCache, BaseEnqueuedJob, Generic[T_co]):
     """A handle for a job, as an enqueue or ``get_job`` returns it.
@@ -445,7 +443,6 @@ def _handle_with_state(job_id: int, state: JobState) -> EnqueuedJob:
     return job
 
 
-@pickled_from("django_pgjobs")
 @dataclass(frozen=True, slots=True)
 class Batch:
     """A handle for a batch: jobs that other jobs can wait for together.

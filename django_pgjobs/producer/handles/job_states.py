@@ -25,7 +25,7 @@ from django.db import connections
 from django.db.models import QuerySet
 from django.db.models.fields.json import KT
 
-from ...adapters.pickles import pickled_from, unpickled_with_defaults
+from ...adapters.pickles import unpickled_with_defaults
 from ...arguments.dict_order import restore_order
 from ...arguments.payloads import not_stored_reason
 from ...conf import get_settings
@@ -50,7 +50,6 @@ from .polling import read_job
 _BATCH_SIZE: Final = 1000
 
 
-@pickled_from("django_pgjobs.producer.enqueued")
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class JobState:

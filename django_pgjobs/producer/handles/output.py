@@ -17,7 +17,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from ...adapters.pickles import pickled_from
 from ...conf import get_connection
 from ...handler.encryption import OUTPUT
 from ...states import FINAL, JobStatus
@@ -25,7 +24,6 @@ from ...store.failures import noting_failure
 from ...store.output import StoredPiece, read_output
 
 
-@pickled_from("django_pgjobs")
 @dataclass(frozen=True, slots=True)
 class JobOutput:
     """A job's output, or the part of it that a reader doesn't have yet. ``str()`` is its text.

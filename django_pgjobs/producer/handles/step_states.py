@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from ...adapters.pickles import pickled_from, unpickled_with_defaults
+from ...adapters.pickles import unpickled_with_defaults
 from ...conf import get_connection
 from ...handler.steps.values import StepCipher
 from ...shards import on_shard_of
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from ...models.steps import JobStep
 
 
-@pickled_from("django_pgjobs")
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class StepState:

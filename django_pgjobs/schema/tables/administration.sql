@@ -85,10 +85,12 @@ CREATE INDEX bulk_acts_unfinished ON bulk_acts (id) WHERE ended_at IS NULL;
 -- Written by the admin. Each post deletes the rows that are more than a day old.
 CREATE TABLE pgjobs_form_posts (
     -- A hash of the form's random token, the user, the URL and the values.
-    digest     text        NOT NULL,
-    posted_at  timestamptz NOT NULL,
-    -- The post's redirect and messages, encrypted with a key that only a repeat has. Null until the post is answered.
-    result     bytea,
+    digest        text        NOT NULL,
+    posted_at     timestamptz NOT NULL,
+    -- Only 0.15 writes this, in place of `redirect_path`. Nothing reads its content.
+    result        bytea,
+    -- Where the post has led, without the query string. Null until the post is answered.
+    redirect_path text,
 
     CONSTRAINT pgjobs_form_posts_pkey PRIMARY KEY (digest)
 );

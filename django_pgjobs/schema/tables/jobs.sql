@@ -160,17 +160,6 @@ WHERE meta ->> 'celery' IS NOT NULL;
 --
 -- Columns mean the same as in `jobs_active`. `locked_by`, `locked_at` and `fence_token` are those of the last attempt.
 -- There is a partition for each UTC day; see docs/internals/history.md.
---
--- Also: releases up to 0.6 write no `end_reason`, and keep these facts in `error_message`. Only
--- `store/sql/fragments/legacy.sql` parses them.
---
--- | Text | Meaning |
--- |---|---|
--- | `Superseded by job 42.` | The successor |
--- | `Not run, because job 7 …` | The parent |
--- | `… It was held by GATE.` | The gate at which the job expired |
--- | `… Data is erased.` | An erasure cancelled it |
--- | `… Check that its app …` | Where the advice about an unknown job name starts |
 CREATE TABLE jobs_completed (
     id               bigint      NOT NULL,
     tenant_id        bigint      NOT NULL,
@@ -303,9 +292,6 @@ CREATE TABLE pgjobs_declarations (
 
     CONSTRAINT pgjobs_declarations_pkey PRIMARY KEY (job_name)
 );
-
-CREATE TRIGGER pgjobs_declarations_replaced BEFORE UPDATE OF key_defaults ON pgjobs_declarations
-    FOR EACH ROW EXECUTE FUNCTION pgjobs_declaration_replaced();
 
 -- Any role that may call pgjobs_enqueue needs it. It holds nothing but constants from the code.
 GRANT SELECT ON pgjobs_declarations TO PUBLIC;

@@ -64,7 +64,7 @@ CREATE TABLE limit_uses (
     cost         bigint      NOT NULL,
     -- When the row can be deleted.
     expires_at   timestamptz NOT NULL,
-    -- The tenant after which the round robin continues. Null from workers up to 0.6.
+    -- The tenant after which the round robin continues. Null in old rows.
     last_tenant  bigint,
 
     CONSTRAINT limit_uses_pkey PRIMARY KEY (gate, used_at, total)

@@ -53,17 +53,11 @@ LIMIT (SELECT %(limit)s::integer)
 --
 -- Returns `id` and `cancelled_tenants` of each.
 -- Index   job_batches_pkey
-
--- A data migration may add to a batch before the table has these columns. The unqualified names then refer to `unmigrated`.
-SELECT batch.id,
-    batch.cancelled_tenants
-FROM (VALUES (NULL::timestamptz, NULL::bigint[])) AS unmigrated (cancelled_at, cancelled_tenants)
-CROSS JOIN LATERAL (
-    SELECT job_batches.id, cancelled_tenants
-    FROM job_batches
-    WHERE job_batches.id = ANY (%(ids)s::bigint[])
-        AND cancelled_at IS NOT NULL
-) AS batch
+SELECT job_batches.id,
+    job_batches.cancelled_tenants
+FROM job_batches
+WHERE job_batches.id = ANY (%(ids)s::bigint[])
+    AND job_batches.cancelled_at IS NOT NULL
 
 
 -- dependencies/clear_batch_cancellations: let cancelled batches run their members again.

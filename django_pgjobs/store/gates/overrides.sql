@@ -2,7 +2,7 @@
 --
 -- Returns one boolean, or null before the migration that adds them.
 -- Locks   nothing.
-SELECT has_table_privilege(to_regclass('pgjobs_limit_overrides'), 'DELETE') AS may_override_keys
+SELECT has_table_privilege('pgjobs_limit_overrides', 'DELETE') AS may_override_keys
 
 
 -- administer/erase_overrides: delete the overrides of the keys that contain a text.

@@ -126,7 +126,7 @@ WHERE ended.batch_id IS NOT NULL
 -- ids        bigint[]       all arrays have the same length
 -- times      timestamptz[]
 --
--- Not part of purge_jobs, which must work before the column is migrated, as in a project's data migration.
+-- Not part of purge_jobs, because only a job that was deleted early gets its time.
 --
 -- Returns nothing.
 -- Locks   pgjobs_batch_outcomes rows, which this transaction has usually written, until commit.

@@ -160,7 +160,7 @@ refused AS (
     ) AS latest
 )
 SELECT job.job_name,
-    coalesce((array_agg(@without_advice(refused.error_message) ORDER BY refused.finished_at DESC))[1], '') AS reason,
+    coalesce((array_agg(refused.error_message ORDER BY refused.finished_at DESC))[1], '') AS reason,
     (array_agg(refused.error_class ORDER BY refused.finished_at DESC))[1] AS error_class,
     count(DISTINCT job.id)::integer AS jobs,
     @tenants_of(job) AS tenants,

@@ -39,8 +39,7 @@ FROM (
     FROM (SELECT tenant_id, meta FROM jobs_active ORDER BY id DESC LIMIT %(most)s::integer) AS job
     WHERE job.tenant_id = ANY (%(tenants)s::bigint[])
     UNION ALL
-    -- Through JSON, because the column is missing until its migration has run.
-    SELECT cron_schedules.tenant_id, to_jsonb(cron_schedules) ->> 'tenant_key'
+    SELECT cron_schedules.tenant_id, cron_schedules.tenant_key
     FROM cron_schedules
     WHERE cron_schedules.tenant_id = ANY (%(tenants)s::bigint[])
 ) AS found

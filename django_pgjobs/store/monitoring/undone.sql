@@ -11,7 +11,7 @@ SELECT job.queue_name,
     count(*)::integer AS jobs,
     sum(count(*)) OVER () >= %(most)s::integer AS has_more,
     @tenants_of(job) AS tenants,
-    coalesce(max(@cause_gate(job)), '') AS gate,
+    coalesce(max(job.cause_gate), '') AS gate,
     statement_timestamp() - min(job.completed_at) AS first_age,
     statement_timestamp() - max(job.completed_at) AS last_age,
     bool_or(job.group_key IS NOT NULL) AS is_grouped

@@ -36,9 +36,6 @@ class HashedTenant(int):
     Don't test it with ``in range(…)``, which compares a subclass of int with every member.
     """
 
-    # Pickles name this path. See utils/stored_paths.py.
-    __module__ = "django_pgjobs.parsing.tenants"
-
     key: str | UUID | None = None
 
     @classmethod

@@ -17,10 +17,11 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from math import inf
-from pathlib import Path
 from subprocess import TimeoutExpired
 from time import monotonic, sleep
 from typing import Final
+
+import psutil
 
 from ...definitions.registry import registry
 from ...store.execute import read_statements
@@ -66,7 +67,9 @@ class ForkedProcess:
         self.pid = pid
         self.returncode: int | None = None
         self._status = status
-        self._started_at = _read_start_time(pid)
+        self._process: psutil.Process | None = None
+        with suppress(psutil.Error):
+            self._process = psutil.Process(pid)
         self._waiting = threading.Lock()
 
     def poll(self) -> int | None:
@@ -110,8 +113,7 @@ class ForkedProcess:
 
     def _wait_for_orphan(self, deadline: float) -> int:
         """Poll until the process exits, because the template has died and can't report that."""
-        # The start time tells it from a later process with the same id.
-        while self._started_at and _read_start_time(self.pid) == self._started_at:
+        while self._process and _is_running(self._process):
             if monotonic() >= deadline:
                 raise TimeoutError
             sleep(_CHECK_ORPHAN_EVERY)
@@ -123,18 +125,13 @@ class ForkedProcess:
         return _UNKNOWN_EXIT_CODE
 
 
-def _read_start_time(pid: int) -> bytes | None:
-    """Return when a process started, or None if it has exited. See proc_pid_stat(5)."""
-    try:
-        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except OSError:
-        return None
-    state = fields[0]
-    threads = fields[17]
-    started_at = fields[19]
-    # A zombie with several threads is still running: only its main thread has ended.
-    has_exited = state == b"Z" and threads == b"1"
-    return None if has_exited else started_at
+def _is_running(process: psutil.Process) -> bool:
+    """Return whether a process is running, and not a later one with the same id."""
+    with suppress(psutil.Error):
+        # A zombie with several threads is still running: only its main thread has ended.
+        has_exited = process.status() == psutil.STATUS_ZOMBIE and process.num_threads() == 1
+        return process.is_running() and not has_exited
+    return False
 
 
 class TemplateClient:

@@ -18,7 +18,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, CronSchedu
 from django_pgjobs.models.internal import FormPost
 from tests import factories
 from tests.admin.conftest import messages_of, url
-from tests.admin.walking import open_form, read_forms, result_of
+from tests.admin.walking import open_form, read_forms
 from tests.security.roles import create_role
 
 ENQUEUE = f"{url('activejob', 'enqueue')}?job=tests.noop"
@@ -30,7 +30,7 @@ def form(admin_client):
 
 
 @pytest.mark.quick
-def test_a_repeat_shows_the_first_result_once(admin_client, form):
+def test_a_repeat_says_so_and_leads_to_the_same_page(admin_client, form):
     first = form.post(admin_client, **{"arg-number": "4711"})
 
     second = admin_client.post(form.action, form.values | {"arg-number": "4711"}, follow=True)
@@ -38,7 +38,32 @@ def test_a_repeat_shows_the_first_result_once(admin_client, form):
     assert ActiveJob.objects.count() == 1
     assert second.redirect_chain == [(first["Location"], 302)]
     assert sum("number=4711" in message for message in messages_of(second)) == 1
-    assert b"number=4711" not in bytes(FormPost.objects.get().result)
+    assert "already submitted" in messages_of(second)[-1]
+    assert FormPost.objects.values_list("result", "redirect_path").get() == (
+        None,
+        first["Location"],
+    )
+
+
+def test_a_post_that_the_previous_release_has_answered_is_not_repeated(admin_client, form):
+    form.post(admin_client)
+    FormPost.objects.update(result=b"masked", redirect_path=None)
+
+    second = admin_client.post(form.action, form.values, follow=True)
+
+    assert ActiveJob.objects.count() == 1
+    assert "shows what it did" in messages_of(second)[-1]
+
+
+def test_no_query_string_is_stored(admin_client):
+    factories.CronScheduleFactory(job_name="tests.noop", name="ann")
+    forms = read_forms(admin_client.get(url("cronschedule")))
+    (button,) = [form for form in forms if form.values.get("action") == ["run_schedules"]]
+
+    response = admin_client.post(f"{url('cronschedule')}?q=ann", button.values)
+
+    assert "q=ann" in response["Location"]
+    assert FormPost.objects.get().redirect_path == url("cronschedule")
 
 
 def test_a_form_that_is_opened_again_acts_again(admin_client, form):
@@ -119,7 +144,7 @@ def test_an_action_that_then_fails_is_not_repeated(admin_client, form):
     finally:
         post_save.disconnect(fail, LogEntry)
 
-    assert FormPost.objects.get().result is None
+    assert FormPost.objects.get().redirect_path is None
 
 
 def test_a_form_is_saved_under_the_admins_database_role(admin_client):
@@ -161,7 +186,7 @@ def test_an_overlapping_post_waits_for_the_first_result(tables, admin_client, fo
         client.cookies.update(admin_client.cookies)
         try:
             with connections["default"].execute_wrapper(note_look):
-                return result_of(client, form.post(client))
+                return form.post(client)["Location"]
         finally:
             connections.close_all()
 

@@ -21,6 +21,7 @@ from django_pgjobs.operations.actions import step_forecasts
 from django_pgjobs.operations.actions.rescheduling import replay_workflows
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
+from tests.releases.schemas import migrate_old_rows
 from tests.tiers import sample
 
 pytestmark = pytest.mark.django_db
@@ -144,6 +145,7 @@ def test_no_confirmation_puts_a_futile_retry_first(operator, trip):
 def test_a_saga_that_an_older_worker_ended_is_known_by_its_error(operator, trip):
     job = run(trip)
     JobStep.objects.update(fatal_claim=None)
+    migrate_old_rows()
 
     assert list(main_buttons(page_of(operator, job))) == ["Retry from a step…"]
 

@@ -17,6 +17,7 @@ from django_pgjobs.operations import delete_schedule, put_schedule, run_schedule
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.maintenance.schedules import DEFAULTS
+from tests.releases.schemas import migrate_old_rows
 
 BERLIN = "Europe/Berlin"
 WITHOUT_ZONE = {"schedule": "report", "slot": "2025-12-31T23:00:00+00:00"}
@@ -90,6 +91,7 @@ def test_a_job_without_a_stored_zone_gets_that_of_its_schedule(tables, declare, 
     factories.CronScheduleFactory(name="report", tenant_id=2, timezone=BERLIN)
     declare(handler).using(tenant=2).enqueue()
     ActiveJob.objects.update(meta=WITHOUT_ZONE)
+    migrate_old_rows()
 
     assert run_jobs()[0].result == "2026-01-01T00:00:00+01:00"
 

@@ -38,6 +38,7 @@ from tests.monitoring.backlogs import (
     took,
     tree_of,
 )
+from tests.releases.schemas import migrate_old_rows
 
 __all__ = ["site"]
 
@@ -321,6 +322,7 @@ class TestDependents:
         batch = old_batch()
         dead = factories.dead_job(fingerprint="f", batch_id=batch.pk if is_batch else None)
         job = cancelled_by(f"batch {batch.pk}" if is_batch else f"job {dead.pk}")
+        migrate_old_rows()
 
         assert tree_of(site) == [("dead_jobs", ["cancelled_dependents"])]
         assert f"#{job.pk}" in str(problems_of(site)[0])
@@ -370,7 +372,7 @@ class TestASchedule:
             outcome="released",
             fingerprint=NEEDS_NEWER_CODE,
             error_class="django_pgjobs.exceptions.UnknownJob",
-            error_message="No job. Check that its app is installed. Known: send_sms.",
+            error_message="No job.\nCheck that its app is installed. Known: send_sms.",
         )
 
         (problem,) = problems_of(site)

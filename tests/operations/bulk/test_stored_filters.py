@@ -9,6 +9,7 @@ from django_pgjobs.operations import UnsuccessfulFilter
 from django_pgjobs.operations.bulk import requests, work_on
 from django_pgjobs.operations.filters import RedriveFilter
 from tests import factories
+from tests.releases.schemas import migrate_old_rows
 
 
 @pytest.mark.parametrize("has_list", [False, True])
@@ -23,6 +24,7 @@ def test_a_redrive_selects_by_its_filter(db, has_list):
         BulkAct.objects.update(
             wanted={"filter": "chosen", "ids": [down.pk]}, options={"filter": action.wanted}
         )
+        migrate_old_rows()
 
     work_on(action.pk)
 

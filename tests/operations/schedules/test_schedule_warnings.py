@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 from cryptography.fernet import Fernet
-from django.db import connection
 
 from django_pgjobs import job, schedule
 from django_pgjobs.checks import check_stored_schedules
@@ -101,13 +100,3 @@ def test_pausing_the_declared_schedule_resolves_the_duplicate():
     CronSchedule.objects.exclude(owner="").update(enabled=False)
 
     assert not check()
-
-
-def test_the_check_works_before_the_newest_columns_are_migrated():
-    declare(cron="0 6 * * 1-5", timezone="UTC")
-    store("same")
-    with connection.cursor() as cursor:
-        for column in ("start_at", "end_at", "one_at_a_time"):
-            cursor.execute(f"ALTER TABLE cron_schedules RENAME {column} TO later_{column}")
-
-    assert set(check()) == {"Schedule 'same'"}

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-from importlib import import_module
-
 import pytest
 from asgiref.sync import async_to_sync
 
 from django_pgjobs import schedule
+from django_pgjobs.producer import web_requests
 from django_pgjobs.testing import run_jobs
 
 WAITS = {
@@ -38,16 +36,21 @@ def test_a_wait_in_a_handler_warns_once(connection, declare, caplog, monkeypatch
     assert caplog.text.count("wait_for_job") == 1
 
 
-def test_a_schedule_warns_unless_an_import_declares_it(declare, caplog, tmp_path, monkeypatch):
-    (tmp_path / "digests.py").write_text(
-        "from django_pgjobs import job, schedule\n"
-        "@job\ndef digest(): ...\n"
-        "def add(): schedule(digest, cron='@daily')\n"
-        "add()\n"
-    )
-    monkeypatch.syspath_prepend(tmp_path)
-    digest = import_module("digests").digest
-    del sys.modules["digests"]
+@pytest.mark.parametrize("where", ["request", "job"])
+def test_a_schedule_warns_in_a_request_or_a_job(db, declare, caplog, where):
+    @declare
+    def digest():
+        schedule(digest, name="digest 7", cron="@daily")
+
+    schedule(digest, name="at import", cron="@daily")
     assert "put_schedule" not in caplog.text
-    schedule(digest, name="digest 7", cron="@daily")
+
+    if where == "job":
+        digest.enqueue()
+        run_jobs()
+    else:
+        web_requests._reset(environ={"PATH_INFO": "/"})
+        digest()
+        web_requests._reset()
+
     assert "put_schedule" in caplog.text

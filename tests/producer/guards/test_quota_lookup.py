@@ -123,16 +123,9 @@ def test_a_role_without_a_privilege_for_quotas_still_enqueues(cursor, caplog, pr
     assert caplog.text.count("pgjobs_roles") == 1
 
 
-@pytest.mark.parametrize(
-    "change",
-    [
-        "DROP TABLE enqueue_quotas, enqueue_counts, tenant_config",
-        "ALTER TABLE enqueue_quotas DROP max_backlog, DROP backlog_counted_at",
-    ],
-)
-def test_the_lookup_leaves_a_transaction_on_an_older_schema_usable(cursor, change):
+def test_the_lookup_leaves_a_transaction_without_the_tables_usable(cursor):
     Quota.objects.create(max_enqueue_per_minute=0)
-    cursor.execute(change)
+    cursor.execute("DROP TABLE enqueue_quotas, enqueue_counts, tenant_config")
 
     assert not may_have_quotas()
     assert not ActiveJob.objects.exists()

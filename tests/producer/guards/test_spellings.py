@@ -6,7 +6,7 @@ from unittest.mock import Mock, create_autospec
 
 import pytest
 
-from django_pgjobs.exceptions import InvalidHandler, InvalidOption, InvalidPayload, InvalidSchedule
+from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, InvalidSchedule
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 
@@ -34,20 +34,6 @@ METHODS = {
 }
 
 
-@pytest.mark.parametrize(("theirs", "ours"), OPTIONS.items())
-def test_an_option_of_another_queue_is_answered_with_ours(declare, theirs, ours):
-    with pytest.raises(InvalidHandler) as declaring:
-        declare(**{theirs: 5})(lambda: None)
-    with pytest.raises(InvalidOption) as using:
-        noop.using(**{theirs: 5})
-    with pytest.raises(InvalidPayload) as enqueueing:
-        noop.enqueue(**{theirs: 5})
-
-    for raised in (declaring, using, enqueueing):
-        assert repr(theirs) in str(raised.value)
-        assert ours in str(raised.value)
-
-
 def test_a_queue_as_first_argument_is_answered_with_its_option(declare):
     with pytest.raises(InvalidHandler, match="queue='mail'"):
         declare("mail", timeout=60)
@@ -58,14 +44,6 @@ def test_an_expiry_without_a_schedule_is_answered_with_the_option_of_an_enqueue(
 
     with pytest.raises(InvalidSchedule, match=r"using\(expires="):
         declare(expires=60)(greet)
-
-
-@pytest.mark.parametrize(("theirs", "ours"), METHODS.items())
-def test_a_method_of_another_queue_is_answered_with_ours(theirs, ours):
-    with pytest.raises(AttributeError, match=theirs) as raised:
-        getattr(noop, theirs)
-
-    assert ours in str(raised.value)
 
 
 class TestUnchanged:

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from datetime import date, timedelta
 from decimal import Decimal
-from pathlib import Path
 from uuid import UUID
 
 import pytest
 from django.db import connection as django_connection
 
-from django_pgjobs import Limit, LimitExhausted, migrations
+from django_pgjobs import Limit, LimitExhausted
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, AuditEntry
@@ -207,34 +206,3 @@ def test_limits_work_for_a_role_that_cannot_read_overrides(db, limited):
 
     assert started(call, 7, account="ann@example.com") == 2
     assert erase(Person(text="ann@example.com")).jobs == 5
-
-
-def test_the_migration_passes_on_the_privileges_for_limits(db):
-    folder = Path(migrations.__file__).with_name("sql")
-    with django_connection.cursor() as cursor:
-        cursor.execute((folder / "0036_limit_overrides.down.sql").read_text())
-        cursor.execute(
-            "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC; "
-            'CREATE ROLE "Old worker"; CREATE ROLE old_admin; CREATE ROLE old_reader; '
-            'GRANT SELECT ON limit_uses TO "Old worker", old_admin; '
-            'GRANT UPDATE (period) ON limits TO "Old worker"; '
-            "GRANT UPDATE ON limits TO old_admin; "
-            "GRANT SELECT (cost) ON limit_uses TO old_reader"
-        )
-        cursor.execute((folder / "0036_limit_overrides.up.sql").read_text())
-        cursor.execute(
-            "SELECT grantee, privilege_type FROM information_schema.table_privileges "
-            "WHERE table_name = 'pgjobs_limit_overrides' AND grantee <> current_user"
-        )
-
-        assert set(cursor.fetchall()) == {
-            ("Old worker", "SELECT"),
-            *(("old_admin", name) for name in ("SELECT", "INSERT", "UPDATE", "DELETE")),
-        }
-        cursor.execute("INSERT INTO pgjobs_limit_overrides VALUES ('limit a/1', 3, NULL)")
-        cursor.execute('SET LOCAL ROLE "Old worker"')
-        cursor.execute(
-            "SELECT concurrency "
-            "FROM pgjobs_overridden_gates('a', 'z', 1) AS gate, pgjobs_override_of(gate)"
-        )
-        assert cursor.fetchall() == [(3,)]

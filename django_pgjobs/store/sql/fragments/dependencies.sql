@@ -129,7 +129,7 @@ CROSS JOIN LATERAL (VALUES (coalesce(edges.saved, parents.outcome))) AS known (o
 GROUP BY edges.job_id
 
 -- failed_parent(job): the id of the job or batch because of which a row of jobs_completed was cancelled.
-CASE WHEN @is_cancelled_by_parents(@job) THEN @cause_id(@job) END
+CASE WHEN @is_cancelled_by_parents(@job) THEN @job.cause_id END
 
 -- followers_of(job): an array of the jobs that wait for the success of a job or its batch, and of its next runs.
 ARRAY(

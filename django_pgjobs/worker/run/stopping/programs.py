@@ -27,11 +27,12 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import wraps
 from multiprocessing.process import BaseProcess
-from pathlib import Path
 from subprocess import Popen
 from time import sleep
 from typing import Any, Final
 from weakref import WeakSet, finalize
+
+import psutil
 
 from ....exceptions import JobTimeout, LeaseLost
 from ....handler.context import JobContext, running_job
@@ -55,8 +56,8 @@ _INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 #: Text in the command lines of the helper processes that multiprocessing starts once and shares
 #: among all of its users.
 _HELPER_COMMAND_LINES: Final = (
-    b"from multiprocessing.resource_tracker ",
-    b"from multiprocessing.forkserver ",
+    "from multiprocessing.resource_tracker ",
+    "from multiprocessing.forkserver ",
 )
 
 #: Each attempt's running programs, by the ``id()`` of its context. This keeps them from being
@@ -171,7 +172,7 @@ def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
         _wait_until_suspended(pid)
         pids.extend(_child_pids(pid))
         # Log only the command's name, because its arguments may be secret.
-        names.append(f"{pid} {_read_proc_file(pid, 'comm').decode(errors='replace')}".strip())
+        names.append(f"{pid} {_read_process(pid, 'name') or ''}".strip())
     try:
         yield
     finally:
@@ -192,7 +193,7 @@ def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
 def _wait_until_suspended(pid: int) -> None:
     """Let a process finish a fork that it has begun, so that the child is listed."""
     for _ in range(100):
-        if _process_state(pid) not in {b"R", b"D"}:
+        if _read_process(pid, "status") not in {psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP}:
             return
         sleep(0.005)
 
@@ -203,29 +204,23 @@ def _signal(pid: int, number: int) -> None:
         os.kill(-pid if os.getpgid(pid) == pid else pid, number)
 
 
-def _read_proc_file(pid: int, name: str) -> bytes:
-    """Read a process's file in /proc. It is empty if the process is gone, or outside Linux."""
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/{name}").read_bytes()
-    return b""
+def _read_process(pid: int, field: str) -> Any:
+    """Return psutil's ``name``, ``status``, ``ppid`` or ``cmdline``. None if it can't be read."""
+    with suppress(psutil.Error):
+        return getattr(psutil.Process(pid), field)()
+    return None
 
 
-def _process_state(pid: int) -> bytes:
-    """Return Linux's letter for a process's state: R is running, D is in I/O, Z is a zombie."""
-    return _read_proc_file(pid, "stat").rpartition(b") ")[2][:1]
-
-
-def _child_pids(pid: int) -> Iterator[int]:
-    with suppress(OSError):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            yield from map(int, _read_proc_file(pid, f"task/{thread.name}/children").split())
+def _child_pids(pid: int) -> list[int]:
+    with suppress(psutil.Error):
+        return [child.pid for child in psutil.Process(pid).children()]
+    return []
 
 
 def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
     """Return whether the OS process group that this process leads may have unshared programs.
 
-    ``shared`` is the result of ``find_shared``. Outside Linux, the processes can't be listed, so
-    this always returns True.
+    ``shared`` is the result of ``find_shared``.
     """
     tracked = [*shared.values(), *(key() for key in origins.keyrefs())]
     programs = [resource for resource in tracked if isinstance(resource, (Popen, BaseProcess))]
@@ -235,23 +230,23 @@ def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
     # The loop appends to its own list, and so spares all descendants.
     for pid in spared:
         spared.extend(_child_pids(pid))
-    for pid in {int(path.name) for path in Path("/proc").glob("[0-9]*")}.difference(spared):
+    for pid in set(psutil.pids()).difference(spared):
         with suppress(OSError):
             # The process is in the group that this process leads, and isn't this process itself.
             is_member = os.getpgid(pid) == os.getpid() != pid
-            if is_member and _process_state(pid) != b"Z" and not _is_helper(pid):
+            is_alive = is_member and _read_process(pid, "status") != psutil.STATUS_ZOMBIE
+            if is_alive and not _is_helper(pid):
                 return True
-    return sys.platform != "linux"
+    return False
 
 
 def _is_helper(pid: int) -> bool:
     """Return whether a process is the resource tracker or the fork server of multiprocessing."""
     # Require a direct child, because the processes that the fork server forks have the same
     # command line as the server.
-    is_child = pid in _child_pids(os.getpid())
-    return is_child and any(
-        text in _read_proc_file(pid, "cmdline") for text in _HELPER_COMMAND_LINES
-    )
+    is_child = _read_process(pid, "ppid") == os.getpid()
+    command_line = " ".join(_read_process(pid, "cmdline") or ())
+    return is_child and any(text in command_line for text in _HELPER_COMMAND_LINES)
 
 
 @once

@@ -1,3 +1,0 @@
--- 0008_alerts, backwards.
-
-DROP TABLE pgjobs_alerts;

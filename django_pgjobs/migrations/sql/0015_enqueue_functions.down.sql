@@ -1,3 +1,0 @@
--- 0015_enqueue_functions, backwards.
-
-DROP FUNCTION pgjobs_key;

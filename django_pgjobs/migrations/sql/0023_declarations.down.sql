@@ -1,3 +1,0 @@
--- Reverses 0023_declarations.
-
-DROP TABLE pgjobs_declarations;

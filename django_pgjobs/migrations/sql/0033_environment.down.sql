@@ -1,3 +1,0 @@
--- Reverses 0033_environment.
-
-DROP TABLE pgjobs_environment;

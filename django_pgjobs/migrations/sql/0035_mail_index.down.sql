@@ -1,3 +1,0 @@
--- Reverses 0035_mail_index.
-
-DROP INDEX jobs_active_mail;

@@ -1,3 +1,0 @@
--- Reverses 0037_tenant_keys.
-
-ALTER TABLE cron_schedules DROP COLUMN tenant_key;

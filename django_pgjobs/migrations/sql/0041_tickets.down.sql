@@ -1,3 +1,0 @@
--- Reverses 0041_tickets.
-
-DROP TABLE pgjobs_tickets;

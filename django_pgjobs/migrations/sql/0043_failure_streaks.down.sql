@@ -1,3 +1,0 @@
--- Reverses 0043_failure_streaks.
-
-ALTER TABLE breakers DROP COLUMN streak, DROP COLUMN failing_since;

@@ -1,1 +1,0 @@
--- Reverses 0050_readable_cancellations. The grant stays, because a role may have had it before.
