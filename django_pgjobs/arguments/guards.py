@@ -1,9 +1,9 @@
-"""Read stored values that have a *guard*, which 0.14.4 and earlier releases write.
+"""Read stored values that have a *version stamp*. Nothing writes one, but ciphertext may hold one.
 
 A guard marks data with a tuple, a set, integer keys or an object. It changes nothing about the
 value, so readers remove it. In a payload, it is an extra argument that only looks encrypted::
 
-    {"$pgjobs": {"$encrypted": ["needs django-pgjobs 0.4", ""]}, "point": {"$tuple": [1, 2]}}
+    {"$pgjobs": {"$encrypted": ["needs django-pgjobs <version>", ""]}, "xy": {"$tuple": [1, 2]}}
 
 The guard of a step's result or a message encloses its JSON text in the same way. That of a job's
 result encloses it in the tag of a result that wasn't stored.
@@ -20,16 +20,13 @@ from .payloads import not_stored_reason
 #: The name of the extra argument.
 GUARD_NAME: Final = "$pgjobs"
 
-_VALUE_KEY_ID: Final = "needs django-pgjobs 0.4"
-_PAYLOAD_GUARDS: Final = tuple(
-    {"$encrypted": [key_id, ""]}
-    for key_id in (_VALUE_KEY_ID, "needs django-pgjobs 0.9", "needs django-pgjobs 0.10")
-)
+#: Stands where ciphertext has the id of its key, which never contains a space.
+_NOTICE: Final = "needs django-pgjobs "
 
 
 def unguard_payload(payload: Any) -> Any:
     """Return a parsed payload without its guard."""
-    if isinstance(payload, dict) and payload.get(GUARD_NAME) in _PAYLOAD_GUARDS:
+    if isinstance(payload, dict) and GUARD_NAME in payload and _open(payload[GUARD_NAME]) == "":
         return {name: value for name, value in payload.items() if name != GUARD_NAME}
     return payload
 
@@ -42,7 +39,14 @@ def unguard_result(stored: Any) -> Any:
 
 def unguard_value(stored: str) -> Any:
     """Parse a step's result or a message, and return it without its guard."""
-    match split_tag(value := json.loads(stored)):
-        case "$encrypted", [key_id, text] if key_id == _VALUE_KEY_ID:
-            return json.loads(text)
-    return value
+    value = json.loads(stored)
+    text = _open(value)
+    return value if text is None else json.loads(text)
+
+
+def _open(value: Any) -> str | None:
+    """Return the text that a guard encloses, or None if the value is no guard."""
+    match split_tag(value):
+        case "$encrypted", [str(key_id), str(text)] if key_id.startswith(_NOTICE):
+            return text
+    return None

@@ -15,7 +15,7 @@ from ``10000000000000000``. Such floats are tagged too.
 A result that cannot be stored is replaced by ``{"$unkept": "<reason>"}``, which decodes to None.
 
 jsonb can't hold NUL. A result that contains one is *wrapped*: its whole JSON text is stored as a
-string, after a notice, in the place of such a reason. So 0.14.4 reads it as not stored.
+string, after a notice, in the place of such a reason.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Keep the text from ``format_html()`` and ``mark_safe()`` safe, so that no template escapes it.
 
-Safe text is stored as any other string, which is all that keys, filters, the admin and 0.14.4
-see. Its *positions* are stored beside it: they count the strings of the encoded value, with the
-keys of each dict in sorted order. Only a value's type gives it a position, and never its content.
+Safe text is stored as any other string, which is all that keys, filters and the admin see. Its
+*positions* are stored beside it: they count the strings of the encoded value, with the keys of
+each dict in sorted order. Only a value's type gives it a position, and never its content.
 
-A job's meta has the *marks* of its arguments, such as ``{"links": [[0, 2], "<digest>"]}``. SQL or
-an old release may change a payload and leave the marks, so they count only if the digest fits. It
-covers the safe strings. For an encrypted argument or a file it covers what the payload has in its
-place, so that meta reveals nothing about the content.
+A job's meta has the *marks* of its arguments, such as ``{"links": [[0, 2], "<digest>"]}``. SQL
+may change a payload and leave the marks, so they count only if the digest fits. It covers the
+safe strings. For an encrypted argument or a file it covers what the payload has in its place, so
+that meta reveals nothing about the content.
 """
 
 from __future__ import annotations

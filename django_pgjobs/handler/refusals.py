@@ -3,8 +3,8 @@
 A worker *refuses* an attempt that it can't run, and requeues the job. One reason is *unbuilt*
 arguments, whose stored data could not be rebuilt as the annotated classes.
 
-The stored message must not quote an argument. Ours don't, but those from workers of release 0.9
-may have a validator's message or a dict's key. ``public_reason`` recognizes them by their start.
+The stored message must not quote an argument. Ours don't, but the history may hold some that have
+a validator's message or a dict's key. ``public_reason`` recognizes them by their start.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ Inside them, the format has three more rules:
 - The tag ``$pairs``, for a dict with keys of any type, is replaced by ``$unkept``.
 
 Plain data with safe text, as from ``format_html()``, is stored in this format too, with a note of
-its positions. 0.14.4 ignores that note, unless the return annotation has a class to rebuild.
+its positions.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
 def encode_task_result(result: Any) -> tuple[str, list[int]]:
     """Like ``encode_returned`` for a Django task. Also return the positions of its safe text.
 
-    They go in the job's meta, because 0.14.4 would take a note for a part of the return value.
+    They go in the job's meta, because a task's result is plain JSON, which has no room for a note.
     """
     text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
     with allowing_nul():

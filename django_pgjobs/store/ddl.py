@@ -28,7 +28,7 @@ from .sql.plans import OWN_SETTINGS, PLANNED, PLANNED_FOR_DJANGO, function_name,
 
 FOLDER: Final = Path(__file__).parent.parent / "schema"
 
-#: Matches the name of a cached plan of any release. Up to 0.6, the two inserts had no hash.
+#: Matches the name of a cached plan of any release. The two inserts may have no hash.
 CACHED_PLAN_NAME: Final = "^pgjobs_(plan_[a-z_]+_[0-9a-f]{8}|insert_(plain_)?job(_[0-9a-f]{8})?)$"
 
 #: Only migrate and maintenance call these.

@@ -4,7 +4,7 @@ Values are encrypted like a job's arguments.
 
 If a step's result has safe text, as from ``format_html()``, its JSON is followed by *flags*: a tab
 for each safe string and a space for each other one, in the order of safe_text.py. JSON parsers
-skip whitespace, so 0.14.4 reads plain text, and whatever overwrites the result removes its flags.
+skip whitespace, so other readers get plain text. Whatever overwrites the result removes its flags.
 """
 
 from __future__ import annotations

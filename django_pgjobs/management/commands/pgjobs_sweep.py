@@ -37,6 +37,6 @@ class Command(DatabaseCommand):
         if result.foreign:
             self.warn(
                 f"Files that another installation may need were kept ({result.foreign:,}). They "
-                "were written for another database or address, or before version 0.4. If nothing "
+                "were written for another database or address, or don't say for which. If nothing "
                 "else uses this storage, delete them with --all-files."
             )
