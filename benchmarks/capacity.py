@@ -15,9 +15,9 @@ import psycopg
 from django.db import connections
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.store.claim import claim_jobs_of_tenant
+from django_pgjobs.store.claim.claiming import claim_jobs_of_tenant
 from django_pgjobs.store.connections.sessions import connect
-from django_pgjobs.store.finish import renew_leases
+from django_pgjobs.store.finish.finishing import renew_leases
 
 from .context import Context
 from .database import our_database

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from django.core.management import execute_from_command_line
 
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.worker.finish.measurements import Measurements
 
 

@@ -21,10 +21,10 @@ from typing import Any, Final
 import django
 import psycopg
 
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.store.connections.sessions import connect
 from django_pgjobs.store.execute import WorkerId
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from django_pgjobs.worker.claim.tenant_walk import TenantWalker
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import psycopg
 
-from django_pgjobs.store.claim import claim_jobs_of_tenant
+from django_pgjobs.store.claim.claiming import claim_jobs_of_tenant
 from django_pgjobs.store.sql import statement
 
 from .consumer import LEASE

@@ -240,7 +240,7 @@ def _prepare_job_database(using: str, verbosity: int, *, is_flush: bool) -> None
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.restores import advance_sequences  # noqa: PLC0415
-    from .store.pauses import extend_job_pauses  # noqa: PLC0415
+    from .store.operations.pauses import extend_job_pauses  # noqa: PLC0415
 
     settings = get_settings()
     connection = connections[using]
@@ -303,7 +303,7 @@ def _mark_environment(alias: str, verbosity: int) -> None:
     from .adapters.django_tests import is_test_run  # noqa: PLC0415
     from .operations.environment import mark_if_unmarked, store_origin_if_used  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
-    from .store.environment import explain_environment_mismatch  # noqa: PLC0415
+    from .store.copies.environment import explain_environment_mismatch  # noqa: PLC0415
 
     # A test database belongs to no environment, and may be kept for a run with other settings.
     if is_test_run():

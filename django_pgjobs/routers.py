@@ -95,7 +95,7 @@ def _is_our_router_first() -> bool:
 
 def _is_replica(alias: str, primary: str) -> bool:
     # Every process imports this module, but only workers get here.
-    from .store.replicas import is_replica  # noqa: PLC0415
+    from .store.connections.replicas import is_replica  # noqa: PLC0415
 
     if alias not in connections or primary not in connections:
         return False

@@ -15,7 +15,7 @@ from django.db import Error, OperationalError, connections
 
 from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
-from .store.outages import is_unavailable
+from .store.connections.outages import is_unavailable
 from .store.shards import ids as shard_ids
 from .utils.parsing.suggestions import suggest
 from .utils.parsing.tenants import Tenant, plain_tenant

@@ -9,7 +9,7 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
 

@@ -9,7 +9,7 @@ import pytest
 from django.contrib.auth.models import Group
 from django.db import OperationalError, connections, router
 
-from django_pgjobs.store import replicas
+from django_pgjobs.store.connections import replicas
 from django_pgjobs.testing import run_jobs
 from tests.chaos.proxy import Proxy
 from tests.routers import ReadsFromReplica

@@ -11,7 +11,7 @@ from django.db import connections
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.routers import aliases_without_tables
-from django_pgjobs.store.roles import may_call_insert
+from django_pgjobs.store.connections.roles import may_call_insert
 
 pytestmark = pytest.mark.slow
 

@@ -36,7 +36,7 @@ from ..adapters.django_tests import is_test_run
 from ..conf import get_shards
 from ..handler.context import JobContext, claimed_meta, running_job
 from ..handler.persistence import is_in_transaction
-from ..store.celery_tasks import read_transaction_id
+from ..store.celery.tasks import read_transaction_id
 from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
 from .messages import find_task_id
 

@@ -29,10 +29,10 @@ from ..producer.routing import on_common_shard
 from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, parse_meta
 from ..shards import on_shard
 from ..states import JobStatus
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import (
+from ..store.finish.finishing import (
     EndedJob,
     Success,
     UnsuccessfulEnding,

@@ -15,7 +15,7 @@ from celery.exceptions import Retry
 
 from ..exceptions import ProcessDied
 from ..handler.context import mark_final_error
-from ..store.finish import AttemptOutcome
+from ..store.finish.finishing import AttemptOutcome
 from ..worker.attempts import Attempt
 from ..worker.run.outcomes.end_attempt import build_success
 from ..worker.run.outcomes.failures import classify

@@ -23,7 +23,7 @@ from ..handler.lifecycle import Lifecycle
 from ..handler.stderr import message_without_arguments
 from ..outcomes import Snooze
 from ..states import EXPECTED_FINGERPRINT
-from ..store.finish import UnsuccessfulEnding
+from ..store.finish.finishing import UnsuccessfulEnding
 from .messages import read_call
 
 #: An attribute of a task's exception: whether it is in the task's ``throws``.

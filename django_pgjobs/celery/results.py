@@ -41,7 +41,7 @@ from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from ..conf import first_shard, get_settings, get_shards
 from ..handler.encryption import decrypt_bytes, encrypt_bytes
-from ..store.celery_results import (
+from ..store.celery.results import (
     ChordPart,
     count_chord_part,
     delete_chord,
@@ -53,7 +53,7 @@ from ..store.celery_results import (
     read_results,
     save_result,
 )
-from ..store.outages import is_unavailable
+from ..store.connections.outages import is_unavailable
 from . import internals
 from .bookkeeping import (
     UncommittedKeys,

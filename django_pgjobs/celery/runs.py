@@ -33,7 +33,7 @@ from ..handler.context import JobContext, mark_final_error
 from ..handler.persistence import is_in_transaction, retry_through_outage, retry_write
 from ..outcomes import ERRORS_AND_OUTCOMES, Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
-from ..store.celery_tasks import (
+from ..store.celery.tasks import (
     ClaimedTask,
     TaskState,
     acknowledge_task,

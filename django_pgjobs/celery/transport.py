@@ -31,7 +31,7 @@ from ..models import JobWorker
 from ..models.workers import is_unresponsive
 from ..outcomes import Postponed
 from ..shards import ask_each
-from ..store.outages import is_unavailable
+from ..store.connections.outages import is_unavailable
 from . import internals
 from .broker import control, revoking
 from .broker.bus_channel import BusChannel

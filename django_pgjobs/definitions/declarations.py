@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from ..conf import get_settings
 from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_meta_entry
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
 from .definition import JobDefinition

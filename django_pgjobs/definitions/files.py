@@ -37,7 +37,7 @@ from django.core.files.storage import Storage, storages
 from ..arguments.payloads import encode
 from ..conf import get_settings, get_shards
 from ..exceptions import PayloadTooLarge, StorageUnavailable, UndecodablePayload
-from ..store import installation as installations
+from ..store.copies import installation as installations
 from .definition import JobDefinition
 
 FILE: Final = "$file"

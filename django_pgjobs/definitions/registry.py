@@ -25,8 +25,8 @@ from django.conf import settings
 
 from ..cron import day_fields
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
-from ..store import breakers as stored_breakers
 from ..store.gates import admission
+from ..store.gates import breakers as stored_breakers
 from ..store.gates import hooks as stored_hooks
 from ..utils.parsing.suggestions import nearest
 from .definition import JobDefinition

@@ -39,7 +39,7 @@ from ..definitions.registry import registry
 from ..monitoring.database.schema import explain_unusable
 from ..monitoring.log_relay import relayed_logging
 from ..sentry import empty_scope
-from ..store.outages import outages_as_operational
+from ..store.connections.outages import outages_as_operational
 from ..utils.script_prefix import apply_script_prefix
 from ..utils.terminal import has_log_handlers, log_to_stderr
 from ..worker.finish.success_lines import limit_success_lines

@@ -13,7 +13,7 @@ from ..arguments.dict_order import describe_result_order, restore_order
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..conf import get_connection, get_settings
 from ..exceptions import LeaseLost
-from ..store.cursors import save_cursor, take_cursor
+from ..store.run.cursors import save_cursor, take_cursor
 from .encryption import CURSOR, is_encrypted_with_current_key
 
 #: The size limit of a cursor, unless ``MAX_PAYLOAD_BYTES`` is higher.

@@ -29,7 +29,7 @@ from .context import JobContext
 from .errors import MAX_TRACEBACK, storable, whole_traceback
 
 if TYPE_CHECKING:
-    from ..store.claim import ClaimedJob
+    from ..store.claim.claiming import ClaimedJob
 
 #: Shorter values would match status codes and ordinary words.
 _SHORTEST: Final = 4

@@ -31,7 +31,7 @@ from .steps import unreached, unread
 
 if TYPE_CHECKING:
     from ..definitions.definition import JobDefinition
-    from ..store.finish import UnsuccessfulEnding
+    from ..store.finish.finishing import UnsuccessfulEnding
     from .context import JobContext
     from .steps.journal import StepRetry
 

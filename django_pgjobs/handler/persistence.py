@@ -11,7 +11,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import errors
 
 from ..conf import get_settings
-from ..store.outages import LONGEST_OUTAGE, find_failed_connection, is_unavailable
+from ..store.connections.outages import LONGEST_OUTAGE, find_failed_connection, is_unavailable
 
 if TYPE_CHECKING:
     from .context import JobContext

@@ -16,7 +16,7 @@ from django.db import DEFAULT_DB_ALIAS, OperationalError, connections, transacti
 
 from ..conf import get_settings
 from ..store.connections.execute_wrappers import Execute, as_text
-from ..store.outages import is_unavailable
+from ..store.connections.outages import is_unavailable
 
 if TYPE_CHECKING:
     from .context import JobContext

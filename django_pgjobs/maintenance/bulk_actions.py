@@ -12,8 +12,8 @@ from django.db import Error, connections
 
 from ..conf import get_settings
 from ..operations.bulk import work_on
-from ..store.administer import list_bulk_actions
-from ..store.outages import is_unavailable
+from ..store.connections.outages import is_unavailable
+from ..store.operations.administer import list_bulk_actions
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.celery_bus import prune_bus
-from ..store.celery_results import prune_chords, prune_results
+from ..store.celery.bus import prune_bus
+from ..store.celery.results import prune_chords, prune_results
 from .service import Report
 
 #: Maximum number of chords in one step. Each may have thousands of members.

@@ -22,7 +22,9 @@ import psycopg
 from ..conf import get_settings, get_shards
 from ..producer.gates.unblocking import cancel_late_children
 from ..states import JobStatus
-from ..store.children import (
+from ..store.connections.sessions import Session, SessionOptions
+from ..store.execute import Executor, JobId, open_transaction
+from ..store.steps.children import (
     check_children,
     delete_forwards,
     deliver_forwards,
@@ -31,8 +33,6 @@ from ..store.children import (
     schedule_sweeps,
     take_sweeps,
 )
-from ..store.connections.sessions import Session, SessionOptions
-from ..store.execute import Executor, JobId, open_transaction
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")

@@ -59,6 +59,8 @@ from ..definitions.schedules.slots import Defaults
 from ..outcomes import ERRORS_AND_OUTCOMES
 from ..shards import on_shard
 from ..store.connections.lending import borrow_instead_of
+from ..store.connections.outage_log import Outage, describe
+from ..store.connections.outages import is_transient, is_unavailable
 from ..store.connections.sessions import (
     RESPONSE_FACTOR,
     EnvironmentSession,
@@ -68,8 +70,6 @@ from ..store.connections.sessions import (
 )
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
-from ..store.outage_log import Outage, describe
-from ..store.outages import is_transient, is_unavailable
 from .bloat.epochs import EpochKeeper
 from .bloat.reindexer import STATEMENT_TIMEOUT, Reindexer
 from .bulk_actions import BulkActionRunner

@@ -17,7 +17,6 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ..store.erasure import purge_jobs
 from ..store.gates.batches import keep_members, prune_batches
 from ..store.gates.dependencies import delete_dependencies, keep_parents
 from ..store.history import measure_ids
@@ -54,7 +53,8 @@ from ..store.maintenance.upkeep import (
     lock_old_successes,
     read_clock,
 )
-from ..store.steps import delete_steps
+from ..store.operations.erasure import purge_jobs
+from ..store.steps.step_rows import delete_steps
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")

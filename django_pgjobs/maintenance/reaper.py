@@ -22,7 +22,6 @@ from .. import signals
 from ..conf.releases import release_or_checksum
 from ..definitions.privacy.removal import clean_arguments_of
 from ..states import JobStatus
-from ..store.handlers import complete_committed_jobs
 from ..store.maintenance.upkeep import (
     ReapedAttempt,
     ServerClock,
@@ -41,6 +40,7 @@ from ..store.monitoring.statistics import (
     add_statistics,
     count_minute,
 )
+from ..store.run.handlers import complete_committed_jobs
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")

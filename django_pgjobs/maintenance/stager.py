@@ -9,8 +9,8 @@ from typing import Any, Final
 import psycopg
 
 from .. import signals
-from ..store.claim import list_queues, stage_jobs, wake_idle_workers
-from ..store.expiry import expire_retries
+from ..store.claim.claiming import list_queues, stage_jobs, wake_idle_workers
+from ..store.finish.expiry import expire_retries
 from ..store.maintenance.expired_events import list_expired_events
 from ..store.maintenance.upkeep import expire_jobs
 from .reaper import count_endings

@@ -24,10 +24,10 @@ import psycopg
 
 from ..conf import PgJobsSettings, is_set
 from ..definitions.registry import Registry
+from ..store.connections.roles import may_maintain
 from ..store.connections.sessions import Session
 from ..store.maintenance.stand_in import take_stand_in_lease
 from ..store.maintenance.upkeep import resign_leadership
-from ..store.roles import may_maintain
 from .cron.scheduler import SlotPruner
 from .files import FileSweeper
 from .maintainer import TERM, Maintainer, list_services, new_session

@@ -17,7 +17,7 @@ from django.db import OperationalError, ProgrammingError, connections
 from ..adapters.psycopg import TIMEOUTS
 from ..conf import PgJobsSettings
 from ..monitoring.database.schema import command_error_for, explain_unusable, first_line
-from ..store.outages import outages_as_operational
+from ..store.connections.outages import outages_as_operational
 from ..worker.role_checks import explain_required_grants
 
 logger = logging.getLogger("django_pgjobs")

@@ -17,9 +17,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
 from ..operations.access.grants import ROW_RULES, read_grants
+from ..store.connections.roles import list_policy_roles
 from ..store.ddl import CACHED_PLAN_NAME, callable_functions
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
-from ..store.roles import list_policy_roles
 
 #: What the processes of each role do.
 ROLES: Final = {

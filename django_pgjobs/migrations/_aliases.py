@@ -13,8 +13,8 @@ from typing import Any
 from django.db import OperationalError, connections
 
 from ..conf import get_shards
+from ..store.connections.replicas import locate_alias
 from ..store.ddl import created_names
-from ..store.replicas import locate_alias
 from ._names import find_clashes, find_clashing_models, find_own_schema
 
 

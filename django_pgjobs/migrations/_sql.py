@@ -25,9 +25,9 @@ from django.db.migrations.state import ProjectState
 from psycopg import errors
 
 from ..store.cached_plans import forget_cached_plans
+from ..store.connections.roles import forget_insert_functions
 from ..store.ddl import created_names as created_names  # noqa: PLC0414
 from ..store.ddl import list_scripts, read_cached_plans, read_ddl
-from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
 from ._removal import drop_leftovers, write_removal
 from ._waiting import Sessions, cancellation_error, describe, find_lock_holders, watch

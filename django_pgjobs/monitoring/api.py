@@ -14,8 +14,8 @@ from ..operations.known_names import full_job_name
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import Job
 from ..shards import selected_shards
+from ..store.connections.outages import close_if_broken
 from ..store.monitoring.errors import ErrorGroup
-from ..store.outages import close_if_broken
 from ..utils.parsing import Duration, parse_duration, parse_id
 from ..utils.parsing.tenants import Tenant, plain_tenant
 from . import diagnosis, errors

@@ -23,7 +23,7 @@ from ..schema.gate_names import BREAKER, PAUSE
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.execute import JobId
-from ..store.redrives import find_expiring_jobs
+from ..store.operations.redrives import find_expiring_jobs
 from ..utils.parsing.tenants import may_be_hash
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy

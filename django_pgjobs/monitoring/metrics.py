@@ -21,8 +21,8 @@ import psycopg
 
 from ..conf import PgJobsSettings, get_settings, get_shards
 from ..states import Outcome
-from ..store.breakers import BreakerState
 from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
+from ..store.gates.breakers import BreakerState
 from ..store.maintenance.database_state import DatabaseState
 from ..store.monitoring.lists import TenantRow, list_tenants
 from ..store.monitoring.queues import QueueState, UnfinishedJobs, count_unfinished

@@ -19,10 +19,10 @@ from ..definitions.registry import registry
 from ..exceptions import OperationError
 from ..operations.all_shards import on_all_shards
 from ..states import Outcome
+from ..store.connections.outages import close_if_broken
 from ..store.execute import Executor
 from ..store.monitoring.queues import Demand, QueueState, read_demand
 from ..store.monitoring.statistics import QueueHistory, Statistic, read_history, read_statistics
-from ..store.outages import close_if_broken
 from .status.health import read_queue_states
 from .status.problems import COUNT_AT_MOST
 

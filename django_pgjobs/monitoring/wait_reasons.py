@@ -21,7 +21,7 @@ from ..operations.access.actors import display_actor_name
 from ..store.monitoring.jobs import TenantCap, list_caps
 from ..store.monitoring.queues import QueueState, read_queues
 from ..store.monitoring.stuck import LimitRule
-from ..store.pauses import JobPauseState, read_job_pauses
+from ..store.operations.pauses import JobPauseState, read_job_pauses
 from ..utils.translation import gettext as _
 from .durations import duration
 from .status.problems import count_jobs, tenant_label

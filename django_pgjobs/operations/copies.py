@@ -25,9 +25,9 @@ from ..models import BulkAct, CronSchedule, JobWorker
 from ..models.internal import AlertState
 from ..models.workers import is_unresponsive
 from ..shards import on_shard
-from ..store.environment import cancel_copied_jobs, read_environment
+from ..store.copies.environment import cancel_copied_jobs, read_environment
+from ..store.copies.origin import read_provenance
 from ..store.maintenance.restores import advance_sequences
-from ..store.origin import read_provenance
 from ..utils.terminal import note_progress
 from .access.actors import actor_name
 from .access.audit import record

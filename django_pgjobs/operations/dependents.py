@@ -19,7 +19,7 @@ from ..conf import get_connection
 from ..models import ActiveJob
 from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
-from ..store.keys import find_next_runs
+from ..store.keys.unique_keys import find_next_runs
 from ..store.monitoring.server import read_only
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy

@@ -2,7 +2,7 @@
 
 The *mark* is a row with a name such as "production". Workers and maintenance refuse a database
 whose mark isn't their ``PGJOBS["ENVIRONMENT"]``, so that a copy's jobs don't run on staging.
-Without a mark, they refuse a database whose *origin* is another one: see store/origin.py.
+Without a mark, they refuse a database whose *origin* is another one: see store/copies/origin.py.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from django.db import transaction
 from ..conf import get_connection, get_settings
 from ..exceptions import OperationError
 from ..models.internal import EnvironmentMark
-from ..store.environment import find_original, read_environment
+from ..store.copies.environment import find_original, read_environment
+from ..store.copies.origin import has_run_jobs, may_store_origin, read_provenance, store_origin
 from ..store.maintenance.restores import advance_sequences
-from ..store.origin import has_run_jobs, may_store_origin, read_provenance, store_origin
 from .access.audit import record
 from .access.system_actors import SystemActor
 

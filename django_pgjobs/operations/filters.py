@@ -20,7 +20,8 @@ from ..arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..states import FINAL, JobStatus
-from ..store.administer import (
+from ..store.execute import Executor
+from ..store.operations.administer import (
     FilterParams,
     FoundJobs,
     find_chosen_jobs,
@@ -28,7 +29,6 @@ from ..store.administer import (
     find_unsuccessful_jobs,
     read_last_id,
 )
-from ..store.execute import Executor
 from ..utils.parsing import from_project_time, make_plain
 from ..utils.parsing.tenants import Tenant, plain_tenant, tenant_problems
 from .job_names import JobOrName, name_of_job, selected_names

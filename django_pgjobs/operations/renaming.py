@@ -42,9 +42,9 @@ from ..producer.meta import meta_for_payload_of
 from ..producer.options import EnqueueOptions
 from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..schema.job_meta import KEY_GATE, OLDER_JOB
-from ..store.administer import RenamedJob
 from ..store.execute import JobId
-from ..store.redrives import find_taken_keys
+from ..store.operations.administer import RenamedJob
+from ..store.operations.redrives import find_taken_keys
 
 # These are stored in the audit log, so they must not quote arguments.
 DUPLICATE: Final = gettext_noop("An unfinished job with the new name has the same unique key.")

@@ -22,7 +22,7 @@ from ..conf import get_connection, get_settings, get_shards
 from ..definitions.tenancy.model import find_keys, find_name_source, is_hashed, is_model, read_keys
 from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
 from ..shards import ask_each
-from ..store.outages import close_if_broken
+from ..store.connections.outages import close_if_broken
 from ..utils.parsing.errors import ParseError, gettext_noop
 from ..utils.parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant, with_stored_key
 

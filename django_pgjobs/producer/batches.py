@@ -15,12 +15,12 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
-from ..store.children import record_needs
 from ..store.enqueue import NewJob, find_unfinished
 from ..store.execute import JobId
 from ..store.gates.batches import insert_batch, keep_outsiders
 from ..store.gates.dependencies import Dependency
-from ..store.restarts import read_outgoing
+from ..store.keys.restarts import read_outgoing
+from ..store.steps.children import record_needs
 from .enqueue_requests import EnqueueRequest
 from .enqueueing import enqueue_one
 from .gates.links import check_duplicates_are_members

@@ -28,11 +28,11 @@ from typing import Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..store.children import record_needs
+from ..store.connections.failures import noting_failure
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
-from ..store.failures import noting_failure
-from ..store.keys import find_expired, find_sharers, release_keys, share_keys
-from ..store.replacement import wait_for_duplicates
+from ..store.keys.replacement import wait_for_duplicates
+from ..store.keys.unique_keys import find_expired, find_sharers, release_keys, share_keys
+from ..store.steps.children import record_needs
 from .enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
 from .gates.links import link_jobs
 from .handles.enqueued import EnqueuedJob

@@ -8,7 +8,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from ..conf import get_shards
 from ..exceptions import EnqueueError
-from ..store.celery_tasks import read_transaction_id
+from ..store.celery.tasks import read_transaction_id
 
 
 def check_transactions(aliases: Iterable[str], what: str = "job") -> None:

@@ -23,10 +23,10 @@ from ..adapters.psycopg import KEPT_CURSORS, forget_parameters
 from .cached_plans import choose_call
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
+from .connections.failures import noting_failure
 from .connections.hidden_values import using_cursor_class
 from .connections.placeholders import NumberedCursor
 from .connections.stateless import execute_together
-from .failures import noting_failure
 from .sql import read_all, statement
 from .sql.envelopes import if_changed, without_columns
 

@@ -12,10 +12,10 @@ from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, router
 from django.db.migrations.loader import MigrationLoader
 
+from .connections.failures import MISSING_SCHEMA
+from .connections.outages import find_failed_connection
 from .connections.sessions import SessionOptions, connect
 from .execute import Executor, run
-from .failures import MISSING_SCHEMA
-from .outages import find_failed_connection
 
 if TYPE_CHECKING:
     from django.db.migrations import Migration

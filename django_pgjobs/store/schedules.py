@@ -16,7 +16,7 @@ from ..schema.job_columns import FIRED, carried_fields
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .gates.admission import assign_positions
 from .job_rows import Firing as Firing  # noqa: PLC0414
-from .keys import release_keys
+from .keys.unique_keys import release_keys
 
 
 @dataclass(frozen=True, slots=True)

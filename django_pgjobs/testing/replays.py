@@ -16,7 +16,7 @@ from typing import NoReturn
 
 from ..handler.context import JobContext, has_seen_stop
 from ..handler.steps.journal import Journal, JournalHook
-from ..store.steps import Step
+from ..store.steps.step_rows import Step
 
 
 @dataclass

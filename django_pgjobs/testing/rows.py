@@ -26,10 +26,10 @@ from ..producer.options import NO_OPTIONS
 from ..schema.job_meta import RESULT_TOKEN
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus, Outcome
-from ..store.claim import ClaimedJob, claim_jobs_of_tenant
+from ..store.claim.claiming import ClaimedJob, claim_jobs_of_tenant
 from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
-from ..store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
+from ..store.finish.finishing import Success, UnsuccessfulEnding, complete_jobs, end_attempts
 from ..utils.parsing import parse_id
 from .runs import helper_calls
 

@@ -33,7 +33,7 @@ from ..producer.handles.enqueued import get_job
 from ..producer.jobs import Job, JobRequest
 from ..shards import ask_for, selected_shards
 from ..states import Outcome
-from ..store.finish import AttemptOutcome, UnsuccessfulEnding
+from ..store.finish.finishing import AttemptOutcome, UnsuccessfulEnding
 from ..utils.parsing.errors import shorten
 from ..worker.attempts import Attempt
 from .assertions import as_request

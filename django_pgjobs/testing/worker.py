@@ -45,11 +45,11 @@ from ..maintenance.unblocking.pauses import PauseKeeper
 from ..maintenance.unblocking.steps import Resumer, WaitSweeper
 from ..models import ActiveJob
 from ..states import JobStatus, Outcome
-from ..store.breakers import list_holders
-from ..store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
-from ..store.claim import list_queues, mark_capped_jobs, stage_jobs
+from ..store.claim.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
+from ..store.claim.claiming import list_queues, mark_capped_jobs, stage_jobs
 from ..store.connections.sessions import Session
-from ..store.finish import AttemptOutcome, UnsuccessfulEnding
+from ..store.finish.finishing import AttemptOutcome, UnsuccessfulEnding
+from ..store.gates.breakers import list_holders
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
 from ..utils.script_prefix import apply_script_prefix
 from ..worker.attempts import Attempt, Submission

@@ -14,9 +14,12 @@ from typing import Any, Final
 #: For each package, its deferred modules. Importing one must not need settings or models.
 DEFERRED: Final = {
     # The statements.
-    "store": ("breakers", "edits", "failures", "installation", "job_rows", "schedules"),
-    "store.gates": ("admission", "dependencies", "hooks"),
+    "store": ("job_rows", "schedules"),
+    "store.connections": ("failures",),
+    "store.copies": ("installation",),
+    "store.gates": ("admission", "breakers", "dependencies", "hooks"),
     "store.maintenance": ("restores",),
+    "store.operations": ("edits",),
     "store.shards": ("ids",),
     # What a running handler uses through its context.
     "handler": (

@@ -28,9 +28,9 @@ from ..handler.lifecycle import Lifecycle
 from ..handler.output import OutputSink
 from ..schema.job_columns import CONTEXT, carried_columns
 from ..states import SUSPECT_AFTER, Outcome
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
+from ..store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from .capacity import PoolLoad
 
 #: The maximum number of jobs to list in one log line.

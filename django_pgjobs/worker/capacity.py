@@ -20,7 +20,7 @@ from time import monotonic
 from typing import Final
 
 from ..definitions.pools import COMMANDS, THREADS
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 
 #: The pool of the spare threads. They run jobs that would otherwise wait behind a full thread
 #: pool, and get them only from claims by name. See claim/by_name.py.

@@ -19,10 +19,10 @@ from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..operations.schedules.declared_schedules import list_unsynced
 from ..shards import on_shard
-from ..store.celery_tasks import is_task_next, list_unserved_queues
+from ..store.celery.tasks import is_task_next, list_unserved_queues
+from ..store.connections.outage_log import describe
 from ..store.execute import WorkerId
 from ..store.monitoring.workers import read_vitals, record_unsynced_schedules
-from ..store.outage_log import describe
 
 logger = logging.getLogger("django_pgjobs.worker")
 

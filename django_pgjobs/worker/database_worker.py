@@ -21,10 +21,10 @@ from ..conf import PgJobsSettings
 from ..definitions.pools import THREADS
 from ..definitions.registry import Registry
 from ..handler.output import OutputSink
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 from ..store.connections.sessions import EnvironmentSession, Session, SessionOptions
 from ..store.execute import WorkerId
-from ..store.finish import AttemptOutcome
+from ..store.finish.finishing import AttemptOutcome
 from .attempts import Attempt, AttemptsInFlight, build_context
 from .capacity import SPARE, Capacity, ShardRoundRobin, find_slow_surplus
 from .claim.admission import Admission

@@ -20,7 +20,7 @@ from ..store.enqueue import store_declarations
 from ..store.execute import Executor
 from ..store.gates.admission import declare_limits
 from ..store.gates.hooks import DeclaredHook, declare_hooks
-from ..store.pauses import extend_job_pauses
+from ..store.operations.pauses import extend_job_pauses
 
 #: Seconds between tries, while a row is locked.
 _RETRY_EVERY: Final = 5.0

@@ -13,7 +13,7 @@ from ..definitions.registry import Registry
 
 if TYPE_CHECKING:
     from ..exceptions import ProcessDied
-    from ..store.finish import AttemptOutcome
+    from ..store.finish.finishing import AttemptOutcome
     from .attempts import Attempt
     from .options import WorkerOptions
 

@@ -11,9 +11,9 @@ from typing import Final
 import psycopg
 
 from ..adapters.psycopg import has_ended_connection
+from ..store.connections.outage_log import describe
 from ..store.connections.sessions import Session
 from ..store.execute import Executor
-from ..store.outage_log import describe
 
 #: Longest pause after a database error, in seconds.
 LONGEST_PAUSE: Final = 5.0

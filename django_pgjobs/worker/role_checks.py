@@ -14,9 +14,9 @@ from ..operations.access.grants import (
     explain_stale_grants,
     list_missing_worker_grants,
 )
+from ..store.connections.outage_log import describe
+from ..store.connections.roles import may_maintain
 from ..store.connections.sessions import SessionOptions, connect
-from ..store.outage_log import describe
-from ..store.roles import may_maintain
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -15,8 +15,8 @@ from typing import Final
 import psycopg
 
 from ..conf import get_settings
+from ..store.connections.outage_log import Outage, describe
 from ..store.connections.sessions import Session
-from ..store.outage_log import Outage, describe
 from .outages import LONGEST_PAUSE, choose_backoff_seconds
 from .watchdog import StallDetector, VitalThread
 

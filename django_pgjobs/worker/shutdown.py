@@ -18,7 +18,7 @@ from queue import Empty, SimpleQueue
 from time import monotonic, sleep
 from typing import Final
 
-from ..store.outages import LONGEST_OUTAGE
+from ..store.connections.outages import LONGEST_OUTAGE
 from .attempts import Attempt, format_jobs
 from .database_worker import DatabaseWorker
 from .extensions import WorkerExtension

@@ -26,13 +26,13 @@ from ..definitions.registry import Registry, registry
 from ..operations.schedules.declared_schedules import list_unsynced, synchronize
 from ..shards import on_shard
 from ..store.connections.backends import read_pool_sizes
+from ..store.connections.outage_log import describe
 from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.connections.stateless import is_stateless
 from ..store.execute import WorkerId
 from ..store.monitoring.server import ConnectionLimit, read_connection_limits
 from ..store.monitoring.workers import read_vitals
-from ..store.outage_log import describe
 from .checkups import Checkup, find_unserved_tasks, warn_of_unserved_tasks
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed

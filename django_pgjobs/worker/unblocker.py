@@ -22,10 +22,10 @@ from ..definitions.gates.key_arguments import gate_arguments
 from ..definitions.registry import Registry
 from ..producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ..schema.gate_names import LIMIT, SCHEDULE
-from ..store.breakers import check_breakers
-from ..store.claim import ClaimedJob
+from ..store.claim.claiming import ClaimedJob
 from ..store.enqueue import wake_workers
 from ..store.execute import JobId
+from ..store.gates.breakers import check_breakers
 from ..store.gates.unblocking import (
     FirstInLine,
     UnblockedLimit,

@@ -32,7 +32,7 @@ from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
 from ..handler.context import StopReason
 from ..sentry import require_scrubbing
-from ..store.claim import LimitedJobs
+from ..store.claim.claiming import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt, format_jobs

@@ -9,7 +9,7 @@ from django.db import transaction
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.maintenance.stager import Stager
-from django_pgjobs.store.claim import wake_idle_workers
+from django_pgjobs.store.claim.claiming import wake_idle_workers
 from tests.acceptance.jobs import gated, quick, quick_apart, quick_pair
 from tests.fixtures.workers import wait_until
 from tests.own_server import insert_job

@@ -17,7 +17,7 @@ from django.utils import timezone, translation
 from django_pgjobs.adapters.django import ASSUMPTIONS, LOCALES, REDIS_POOLS
 from django_pgjobs.handler.locales import describe_locale
 from django_pgjobs.schema.job_meta import ACTIVE_ZONE, LANGUAGE
-from django_pgjobs.store.outages import find_failed_connection
+from django_pgjobs.store.connections.outages import find_failed_connection
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.startup_checks import StartupChecks
 from tests.worker.options import worker_options

@@ -14,7 +14,7 @@ from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
 from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations.actions import cancel, redrive
-from django_pgjobs.store.breakers import BreakerChange, change_breaker, read_breakers
+from django_pgjobs.store.gates.breakers import BreakerChange, change_breaker, read_breakers
 from django_pgjobs.store.maintenance.database_state import read_database_state
 from django_pgjobs.store.maintenance.upkeep import record_worker
 from django_pgjobs.testing import advance, run_jobs

@@ -16,7 +16,7 @@ from django_pgjobs.models import AuditEntry, Breaker, BulkAct
 from django_pgjobs.monitoring.jobs.holds import translate_breaker_reason
 from django_pgjobs.operations import actions, bulk
 from django_pgjobs.operations.filters import UnsuccessfulFilter
-from django_pgjobs.store.breakers import read_breakers
+from django_pgjobs.store.gates.breakers import read_breakers
 from tests import factories
 from tests.admin.conftest import url
 from tests.app.jobs import noop

@@ -12,7 +12,7 @@ from typing import Any
 
 import psycopg
 
-from django_pgjobs.store.administer import cancel_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs
 from django_pgjobs.store.sql import statement
 from tests.chaos.faults import FAILOVER, UPGRADE, Fault
 from tests.chaos.proxy import Proxy

@@ -19,8 +19,13 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.monitoring.durations import duration
 from django_pgjobs.monitoring.status.health import read_health
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.finish.finishing import (
+    Success,
+    UnsuccessfulEnding,
+    complete_jobs,
+    end_attempts,
+)
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.docs.blocks import DOCS

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from django_pgjobs.store.installation import identify_tables
+from django_pgjobs.store.copies.installation import identify_tables
 from tests.fixtures.database import database
 
 from .databases import dump, execute, is_accepted, restore

@@ -18,7 +18,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import AlertState, EnvironmentMark, Origin
 from django_pgjobs.monitoring.alerts.watcher import Watcher
 from django_pgjobs.monitoring.database.schema import explain_unusable
-from django_pgjobs.store.origin import Provenance, read_provenance
+from django_pgjobs.store.copies.origin import Provenance, read_provenance
 from tests import factories
 from tests.night import ADMIN
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from django_pgjobs.store.origin import Origin, Sighting, is_copy
+from django_pgjobs.store.copies.origin import Origin, Sighting, is_copy
 
 PRODUCTION = Sighting("7", "shop", ["shop@db:5432"], ["key"])
 RECORDED = {"addresses": ["shop@db:5432", "shop@pooler:6432"], "keys": ["old key", "key"]}

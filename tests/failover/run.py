@@ -47,7 +47,7 @@ WHERE at BETWEEN %s AND %s
 IS_WATCHED: Final = "SELECT FROM pgjobs_alerts WHERE expires_at > now()"
 
 PRINT_ID: Final = """
-from django_pgjobs.store.installation import read_installation
+from django_pgjobs.store.copies.installation import read_installation
 print(read_installation("default").routes[0])
 """
 

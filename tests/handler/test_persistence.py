@@ -18,7 +18,7 @@ from django_pgjobs import JobContext
 from django_pgjobs.conf import get_settings
 from django_pgjobs.handler import persistence
 from django_pgjobs.handler.context import mark_cancelled
-from django_pgjobs.store.outages import LONGEST_OUTAGE
+from django_pgjobs.store.connections.outages import LONGEST_OUTAGE
 
 
 @pytest.mark.parametrize(

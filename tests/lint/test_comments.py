@@ -97,7 +97,7 @@ def test_comments_cite_only_what_exists(folder):
     ("right", "wrong"),
     [
         ("handlers.sql", "hold_job.sql"),
-        ("store/finish.py", "producer/finish.py"),
+        ("store/finish/finishing.py", "producer/finish.py"),
         ("store.gates.batches.hold_batch", "store.batches.hold_batch"),
     ],
 )

@@ -15,7 +15,7 @@ from django_pgjobs.operations.actions.forecasts import find_started_fallbacks
 from django_pgjobs.store.maintenance.deleted_runs import RUN_TIMES_KEPT
 from django_pgjobs.store.monitoring.jobs import read_usual_times
 from django_pgjobs.store.monitoring.stuck import list_quiet_batches
-from django_pgjobs.store.redrives import OutcomeCounts, count_redrive_outcomes
+from django_pgjobs.store.operations.redrives import OutcomeCounts, count_redrive_outcomes
 from tests import factories
 from tests.monitoring import backlogs
 from tests.monitoring.backlogs import ago, running_for, site, took

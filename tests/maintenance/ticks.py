@@ -15,8 +15,8 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance import maintainer, quotas
 from django_pgjobs.store import execute
 from django_pgjobs.store.maintenance.upkeep import find_maintenance_work
-from django_pgjobs.store.messages import insert_message
 from django_pgjobs.store.sql import statement
+from django_pgjobs.store.steps.messages import insert_message
 from tests import factories
 from tests.fixtures.workers import wait_until
 

@@ -31,7 +31,7 @@ from django_pgjobs.operations.actions import (
 )
 from django_pgjobs.operations.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.administer import Cause
+from django_pgjobs.store.operations.administer import Cause
 from tests import factories
 from tests.app.jobs import noop
 from tests.store import rows

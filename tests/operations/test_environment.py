@@ -17,7 +17,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.internal import EnvironmentMark
 from django_pgjobs.monitoring.database.schema import explain_unusable
 from django_pgjobs.store.connections.sessions import EnvironmentSession
-from django_pgjobs.store.environment import explain_environment_mismatch
+from django_pgjobs.store.copies.environment import explain_environment_mismatch
 from tests import factories
 
 

@@ -23,7 +23,7 @@ from django_pgjobs.operations.actions.cloning import options_of_copy
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.states import MAX_AGE
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop

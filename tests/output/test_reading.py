@@ -16,7 +16,7 @@ from django_pgjobs import Batch, aget_job, get_job, operations
 from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.operations import Person
-from django_pgjobs.store.output import read_output
+from django_pgjobs.store.finish.output import read_output
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import output_url, progress_url
 from tests.admin.conftest import client_of, operator, url, viewer  # noqa: F401 - fixtures

@@ -9,7 +9,7 @@ from django.db import ProgrammingError, transaction
 from django_pgjobs import Batch, EnqueuedJob, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.migrations._sql import read_sql
 from django_pgjobs.outbox import publish
-from django_pgjobs.store.roles import forget_insert_functions
+from django_pgjobs.store.connections.roles import forget_insert_functions
 from tests.app.jobs import noop
 from tests.app.tasks import echo
 from tests.producer.database_errors import execute, request

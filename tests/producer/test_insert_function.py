@@ -13,9 +13,9 @@ from django_pgjobs.migrations._sql import run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
+from django_pgjobs.store.connections.roles import forget_insert_functions, may_call_insert
 from django_pgjobs.store.ddl import read_cached_plans
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
-from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
 from tests.producer.guards.lookups import production_lookups
 from tests.releases.schemas import revert_to_previous_release

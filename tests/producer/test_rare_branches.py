@@ -11,9 +11,9 @@ from django.db import connection as django_connection
 from django_pgjobs import JobContext
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.gates.dependents import unblock_dependents
-from django_pgjobs.store.children import check_children, request_cancellation
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.store.gates.dependencies import gates_opened_by
+from django_pgjobs.store.steps.children import check_children, request_cancellation
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.factories import pending_job

@@ -15,13 +15,15 @@ import psycopg
 from django_pgjobs.models import ActiveJob, JobAttempt, Quota
 from django_pgjobs.producer.gates.dependents import unblock_dependents
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import administer, keys, quotas, schedules
-from django_pgjobs.store.cursors import save_cursor, take_cursor
+from django_pgjobs.store import quotas, schedules
 from django_pgjobs.store.enqueue import KeyPolicy
 from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates.admission import GateRequest
 from django_pgjobs.store.gates.dependencies import Dependency, add_dependencies
+from django_pgjobs.store.keys import unique_keys
 from django_pgjobs.store.maintenance import upkeep as maintain
+from django_pgjobs.store.operations import administer
+from django_pgjobs.store.run.cursors import save_cursor, take_cursor
 from tests import factories
 from tests.fixtures.database import conninfo_of, wait_until_blocked
 from tests.store import calls
@@ -149,8 +151,8 @@ def a_removed_schedule_does_not_fire(connection):
 
 def a_key_is_kept_while_its_job_waits(connection):
     job = new_job(idempotency_key="k", key_policy=KeyPolicy())
-    keys.keep_keys(connection, [job], [factories.pending_job().id])
-    assert keys.prune_keys(connection, limit=10) == 0
+    unique_keys.keep_keys(connection, [job], [factories.pending_job().id])
+    assert unique_keys.prune_keys(connection, limit=10) == 0
 
 
 def a_quota_is_used_up(connection):

@@ -14,17 +14,10 @@ from django_pgjobs.maintenance.bloat.epochs import RunningEpochs
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.producer.gates.dependents import mark_parents, unblock_dependents
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import (
-    administer,
-    claim,
-    enqueue,
-    finish,
-    keys,
-    redrives,
-    replacement,
-    schedules,
-)
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store import enqueue, schedules
+from django_pgjobs.store.claim import claiming as claim
+from django_pgjobs.store.finish import finishing
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates import unblocking
 from django_pgjobs.store.gates.admission import GateRequest, Refusal
@@ -37,8 +30,10 @@ from django_pgjobs.store.gates.dependencies import (
     hold_jobs,
 )
 from django_pgjobs.store.gates.handoffs import hand_off
+from django_pgjobs.store.keys import replacement, unique_keys
 from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.maintenance import upkeep as maintain
+from django_pgjobs.store.operations import administer, redrives
 from tests import factories
 from tests.store import calls
 from tests.store.calls import new_job
@@ -238,14 +233,14 @@ def handing_off(connection, env):
         return handoff.completed
 
     success = Success(job.id, job.fence_token, None)
-    finish.complete_jobs(connection, [success], worker_id=job.locked_by, send=send)
+    finishing.complete_jobs(connection, [success], worker_id=job.locked_by, send=send)
     return env["handed"]
 
 
 def ending_parent(index: int):
     def end(connection, env):
         job = env["jobs"][index]
-        (ended,) = finish.complete_jobs(
+        (ended,) = finishing.complete_jobs(
             connection, [Success(job.id, job.fence_token, None)], worker_id=job.locked_by
         )
         env["ended", index] = gates_opened_by(job.id, ended.batch_id) if ended.batch_id else []
@@ -279,14 +274,16 @@ def following(*indexes: int):
 def taking_key(connection, env):
     policy = enqueue.KeyPolicy(period=MINUTE)
     job = new_job(idempotency_key="k", key_policy=policy)
-    return [holder.job_id for holder in keys.take_keys(connection, [job], released=[])] == [None]
+    return [holder.job_id for holder in unique_keys.take_keys(connection, [job], released=[])] == [
+        None
+    ]
 
 
 def replacing(connection, env):
     policy = enqueue.KeyPolicy(replaces=True)
     job = new_job(idempotency_key="k", key_policy=policy, payload='{"text": "new"}')
     with connection.transaction():
-        locked = keys.lock_debounced(connection, [job])
+        locked = unique_keys.lock_debounced(connection, [job])
         return bool(replacement.replace_jobs(connection, dict.fromkeys(locked.values(), job)))
 
 

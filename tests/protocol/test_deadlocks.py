@@ -9,9 +9,8 @@ from random import Random
 import pytest
 
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.finish.finishing import (
     Success,
     UnsuccessfulEnding,
     complete_jobs,
@@ -28,7 +27,8 @@ from django_pgjobs.store.maintenance.epochs import (
     write_floors,
 )
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, grant_grace, reap_leases
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer, fill
 

@@ -16,12 +16,12 @@ from psycopg.errors import LockNotAvailable
 from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.erasure import purge_jobs
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     Success,
     complete_jobs,
     mark_own_errors,
 )
+from django_pgjobs.store.operations.erasure import purge_jobs
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop

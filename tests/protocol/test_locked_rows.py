@@ -24,9 +24,8 @@ from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.operations import actions
 from django_pgjobs.operations.actions.rescheduling import reschedule
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.claim import mark_idle, stage_jobs
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding
+from django_pgjobs.store.claim.claiming import mark_idle, stage_jobs
+from django_pgjobs.store.finish.finishing import Success, UnsuccessfulEnding
 from django_pgjobs.store.maintenance.epochs import move_epoch, restamp_pending, restamp_running
 from django_pgjobs.store.maintenance.upkeep import (
     delete_lost_workers,
@@ -35,6 +34,7 @@ from django_pgjobs.store.maintenance.upkeep import (
     reap_leases,
     record_worker,
 )
+from django_pgjobs.store.operations.administer import cancel_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.finish.heartbeat import Heartbeat

@@ -28,10 +28,9 @@ from hypothesis.stateful import (
 )
 
 from django_pgjobs.states import FINAL, JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     Success,
     UnsuccessfulEnding,
     complete_jobs,
@@ -40,7 +39,8 @@ from django_pgjobs.store.finish import (
 )
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, reap_leases
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from tests import factories
 from tests.fixtures.database import empty_rows
 from tests.invariants import check_invariants
@@ -417,7 +417,7 @@ class Protocol(RuleBasedStateMachine):
         state = "open" if is_open else "closed"
         self.connection.execute("UPDATE breakers SET state = %s", [state])
         if not is_open:
-            from django_pgjobs.store.breakers import release_held_jobs
+            from django_pgjobs.store.gates.breakers import release_held_jobs
 
             release_held_jobs(self.connection, breaker="bank", limit=1000)
             for job in self.jobs.values():

@@ -20,7 +20,7 @@ from django_pgjobs import Limit, enqueue_batch, models
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.operations import actions
-from django_pgjobs.store.claim import ClaimedJob, stage_jobs
+from django_pgjobs.store.claim.claiming import ClaimedJob, stage_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fixtures.database import empty_rows
 from tests.invariants import check_invariants

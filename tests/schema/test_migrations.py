@@ -118,7 +118,7 @@ def test_the_tables_go_to_the_first_schema_of_the_search_path(transactional_db, 
 @pytest.mark.exhaustive
 def test_the_tables_work_in_another_schema_of_another_alias(transactional_db, alias, settings):
     from django_pgjobs.models import ActiveJob
-    from django_pgjobs.store.claim import stage_jobs
+    from django_pgjobs.store.claim.claiming import stage_jobs
     from tests import factories
 
     with psycopg.connect(address_of(alias), autocommit=True) as connection:

@@ -26,7 +26,7 @@ from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.producer.handles.following import _answer
 from django_pgjobs.producer.handles.output import Position
 from django_pgjobs.schema.job_data import ERASED_RESULT
-from django_pgjobs.store.handlers import read_receipt
+from django_pgjobs.store.run.handlers import read_receipt
 from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks
 from tests.app.jobs import noop

@@ -10,9 +10,7 @@ from django_pgjobs.operations.access.system_actors import SystemActor
 from django_pgjobs.operations.actions.erasure import erase, preview
 from django_pgjobs.operations.bulk import ask
 from django_pgjobs.operations.filters import UnfinishedFilter
-from django_pgjobs.store import (
-    erasure,
-)
+from django_pgjobs.store.operations import erasure
 from tests import factories
 from tests.factories import (
     completed_job,

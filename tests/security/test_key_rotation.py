@@ -15,7 +15,7 @@ from django_pgjobs.models import CronSchedule
 from django_pgjobs.operations.privacy import reencryption
 from django_pgjobs.operations.privacy.reencryption import reencrypt
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
-from django_pgjobs.store.erasure import erase_jobs
+from django_pgjobs.store.operations.erasure import erase_jobs
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo

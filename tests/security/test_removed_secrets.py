@@ -26,14 +26,14 @@ from django_pgjobs.definitions.privacy.removal import (
 from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import handlers
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     Success,
     UnsuccessfulEnding,
     complete_jobs,
     end_attempts,
     record_job,
 )
+from django_pgjobs.store.run import handlers
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.tasks import task
 from tests.producer.attempts import running

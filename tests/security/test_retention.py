@@ -15,7 +15,7 @@ from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.partitions import HistoryPruner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import JobKey
-from django_pgjobs.store.steps import delete_steps
+from django_pgjobs.store.steps.step_rows import delete_steps
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo, noop

@@ -13,7 +13,7 @@ from django.db.backends.signals import connection_created
 
 from django_pgjobs import views
 from django_pgjobs.producer.handles import following
-from django_pgjobs.store.roles import read_tenant_setting, set_tenant_setting
+from django_pgjobs.store.connections.roles import read_tenant_setting, set_tenant_setting
 from django_pgjobs.testing import run_jobs
 from tests.fixtures.workers import wait_until
 from tests.output.jobs import says

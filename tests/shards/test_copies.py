@@ -9,7 +9,7 @@ from django.db import connections
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.internal import EnvironmentMark
-from django_pgjobs.store.origin import store_origin
+from django_pgjobs.store.copies.origin import store_origin
 from tests.app.jobs import noop
 from tests.copies.databases import pretend_to_be_a_copy
 

@@ -25,10 +25,10 @@ from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, carried_columns
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from django_pgjobs.worker.attempts import build_context
 from django_pgjobs.worker.pools.messages import decode, encode

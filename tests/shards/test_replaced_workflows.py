@@ -8,7 +8,7 @@ from django.db import connections, transaction
 from django_pgjobs import JobContext, get_job
 from django_pgjobs.maintenance.children import ChildSweeper
 from django_pgjobs.shards import on_shard, shard_for
-from django_pgjobs.store.children import list_forwards
+from django_pgjobs.store.steps.children import list_forwards
 from django_pgjobs.testing import advance, run_jobs
 
 from .conftest import ABROAD

@@ -13,7 +13,7 @@ from django_pgjobs.exceptions import EnqueueError, OperationError
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.operations.actions.tenant_moves import TenantMove
 from django_pgjobs.shards import on_shard
-from django_pgjobs.store.messages import insert_message
+from django_pgjobs.store.steps.messages import insert_message
 from django_pgjobs.testing import advance, run_jobs
 from tests.fixtures.database import conninfo_of
 

@@ -6,10 +6,10 @@ from datetime import timedelta
 
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import claim as claims
-from django_pgjobs.store import finish
+from django_pgjobs.store.claim import claiming as claims
 from django_pgjobs.store.enqueue import NewJob
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding
+from django_pgjobs.store.finish import finishing
+from django_pgjobs.store.finish.finishing import Success, UnsuccessfulEnding
 from django_pgjobs.store.maintenance import upkeep as maintain
 from django_pgjobs.store.schedules import Firing
 from django_pgjobs.worker.claim.chores import OrphanedClaims
@@ -33,7 +33,7 @@ def claim_jobs(connection, *, starts=True, **values):
     claim = claims.claim_jobs(connection, **{**defaults, **values})
     once = [(job.id, job.fence_token) for job in claim.jobs if job.max_attempts == 1]
     if starts and once:
-        finish.start_attempts(connection, once)
+        finishing.start_attempts(connection, once)
     return claim
 
 
@@ -50,7 +50,7 @@ def claim_jobs_of_tenant(connection, **values):
 
 def complete(connection, *jobs, worker=WORKER, now=None, result=None):
     successes = [Success(job.id, job.fence_token, result) for job in jobs]
-    written = finish.complete_jobs(connection, successes, worker_id=worker, now=now)
+    written = finishing.complete_jobs(connection, successes, worker_id=worker, now=now)
     return [job.id for job in written]
 
 
@@ -62,31 +62,33 @@ def end(connection, job, outcome=Outcome.FAILED, *, worker=WORKER, now=None, **v
         **{name: value for name, value in values.items() if name not in BACKOFF},
     )
     backoff = {name: values.get(name, BACKOFF[name]) for name in BACKOFF}
-    return finish.end_attempts(connection, [ending], worker_id=worker, now=now, **backoff)
+    return finishing.end_attempts(connection, [ending], worker_id=worker, now=now, **backoff)
 
 
 def renew(connection, job, *, worker=WORKER, fence_token=None, lease=LEASE, **values):
     attempts = [(job.id, fence_token or job.fence_token)]
-    (renewal,) = finish.renew_leases(connection, attempts, worker_id=worker, lease=lease, **values)
+    (renewal,) = finishing.renew_leases(
+        connection, attempts, worker_id=worker, lease=lease, **values
+    )
     return renewal
 
 
 def report(connection, job, text, *, worker=WORKER):
     """Store the progress of an attempt; return whether it was stored."""
     progress = {(job.id, job.fence_token): text}
-    return bool(finish.report_progress(connection, progress, worker_id=worker))
+    return bool(finishing.report_progress(connection, progress, worker_id=worker))
 
 
 def check(connection, *jobs, worker=WORKER):
     """Return the lost and cancelled attempts: whether they are still owned, by job."""
     attempts = [(job.id, job.fence_token) for job in jobs]
-    renewals = finish.check_leases(connection, attempts, worker_id=worker)
+    renewals = finishing.check_leases(connection, attempts, worker_id=worker)
     return {renewal.id: renewal.is_owned for renewal in renewals}
 
 
 def resolve(connection, job, fence_token=None, *, worker=WORKER):
     attempts = [(job.id, fence_token or job.fence_token)]
-    return bool(finish.resolve_attempts(connection, attempts, worker_id=worker))
+    return bool(finishing.resolve_attempts(connection, attempts, worker_id=worker))
 
 
 def give_back(connection, *, in_flight=(), worker=WORKER):

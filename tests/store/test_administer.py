@@ -9,8 +9,8 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from tests import factories
 from tests.invariants import check_invariants
 from tests.store.access import database_with_first_epochs

@@ -6,7 +6,8 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import Breaker
-from django_pgjobs.store import breakers, steps
+from django_pgjobs.store.gates import breakers
+from django_pgjobs.store.steps import step_rows
 from tests import factories
 from tests.factories import WORKER, running_job
 from tests.store import rows
@@ -66,7 +67,9 @@ def test_only_a_jobs_own_open_breaker_holds_it_or_excuses_its_failure():
     found = breakers.check_breakers(connection, keyed, dict.fromkeys(keyed, "bank"))
 
     assert sorted((job.id, job.is_held) for job in found) == [(up, False), (down, True)]
-    assert [job for job in keyed if steps.is_breaker_open(connection, job, keyed[job])] == [down]
+    assert [job for job in keyed if step_rows.is_breaker_open(connection, job, keyed[job])] == [
+        down
+    ]
 
 
 def test_each_breaker_has_its_own_maximum_of_watched_keys():
@@ -243,8 +246,8 @@ def test_a_half_open_breaker_or_key_excuses_a_failure():
     breaker("bank", "half_open")
     breaker("shop/a", "half_open", keyed_by="shop", job_names=[])
 
-    assert steps.is_breaker_open(connection, running_job().id, None)
-    assert steps.is_breaker_open(connection, running_job(job_name="other").id, "shop/a")
+    assert step_rows.is_breaker_open(connection, running_job().id, None)
+    assert step_rows.is_breaker_open(connection, running_job(job_name="other").id, "shop/a")
 
 
 def test_the_newest_probes_are_among_the_claimable_jobs_with_the_fewest_claims():

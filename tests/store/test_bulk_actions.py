@@ -6,8 +6,9 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.states import SETTLE
-from django_pgjobs.store import administer, erasure, hung_jobs, redrives
 from django_pgjobs.store.gates import hooks
+from django_pgjobs.store.operations import administer, erasure, redrives
+from django_pgjobs.store.run import hung_jobs
 from tests import factories
 from tests.factories import cancelled_job, completed_job, dead_job, pending_job, running_job
 from tests.store import rows

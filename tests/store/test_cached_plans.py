@@ -14,7 +14,6 @@ from django_pgjobs.migrations._sql import run_script
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store import cached_plans
 from django_pgjobs.store.cached_plans import LONGEST_ARRAY, PLAIN_RUNS, forget_cached_plans
-from django_pgjobs.store.children import has_requests
 from django_pgjobs.store.connections.placeholders import bigints
 from django_pgjobs.store.ddl import read_cached_plans
 from django_pgjobs.store.execute import open_cursor, run
@@ -25,6 +24,7 @@ from django_pgjobs.store.sql.plans import (
     function_name,
     parameter_types,
 )
+from django_pgjobs.store.steps.children import has_requests
 from django_pgjobs.testing.statements import intercept_statements
 
 pytestmark = pytest.mark.django_db

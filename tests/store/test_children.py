@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import children
-from django_pgjobs.store.keys import prune_keys
+from django_pgjobs.store.keys.unique_keys import prune_keys
+from django_pgjobs.store.steps import children
 from tests.factories import pending_job, running_job
 from tests.store import rows
 from tests.store.rows import OTHER, ids, select

@@ -12,7 +12,12 @@ from django.db import transaction
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.claim import find_orphaned_claims, list_queues, stage_jobs, tenants_walked
+from django_pgjobs.store.claim.claiming import (
+    find_orphaned_claims,
+    list_queues,
+    stage_jobs,
+    tenants_walked,
+)
 from tests import factories
 from tests.factories import WORKER
 from tests.fixtures.database import FIRST_EPOCHS

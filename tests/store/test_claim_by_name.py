@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import by_name, claim
+from django_pgjobs.store.claim import by_name, claiming
 from tests import factories
 from tests.factories import WORKER, pending_job, running_job
 from tests.store import rows
@@ -19,7 +19,7 @@ CLAIM = {"queue": "default", "worker_id": WORKER, "lease": HOUR}
 def chunk(limit, tenant=1, reach=10):
     meta = '{"data": null, "language": null, "active_zone": null}'
     wanted = {"tenant_id": tenant, "job_name": NAME, "meta": meta}
-    return ids(claim.claim_chunk(connection, limit=limit, reach=reach, **wanted, **CLAIM))
+    return ids(claiming.claim_chunk(connection, limit=limit, reach=reach, **wanted, **CLAIM))
 
 
 def claim_by_name(limit, tenant=1):

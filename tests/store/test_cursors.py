@@ -6,7 +6,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import JobCursor
-from django_pgjobs.store.cursors import prune_cursors, save_cursor, take_cursor
+from django_pgjobs.store.run.cursors import prune_cursors, save_cursor, take_cursor
 from tests.factories import completed_job, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import OTHER, PAST, select

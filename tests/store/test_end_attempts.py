@@ -9,8 +9,8 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import EXPECTED_FINGERPRINT, EXPIRED_FINGERPRINT, JobStatus, Outcome
-from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding, end_attempts
 from tests import factories
 from tests.factories import WORKER, running_job
 from tests.fixtures.database import wait_until_blocked

@@ -11,7 +11,7 @@ from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.states import EXPECTED_FINGERPRINT, EXPIRED_FINGERPRINT, EndReason, Outcome
-from django_pgjobs.store.celery_tasks import was_cancelled_by_erasure
+from django_pgjobs.store.celery.tasks import was_cancelled_by_erasure
 from django_pgjobs.store.monitoring.undone import list_cancelled_dependents, list_expired_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import expiry
+from django_pgjobs.store.finish import expiry
 from django_pgjobs.store.maintenance import upkeep
 from tests import factories
 from tests.factories import pending_job, running_job

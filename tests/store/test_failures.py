@@ -8,8 +8,8 @@ import pytest
 from django.db import DatabaseError, connections, transaction
 from psycopg import errors
 
+from django_pgjobs.store.connections.failures import noting_failure
 from django_pgjobs.store.connections.hidden_values import bound_on_server
-from django_pgjobs.store.failures import noting_failure
 from django_pgjobs.store.shards.moves import hold_tenant
 
 

@@ -6,7 +6,9 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store import cursors, finish, steps
+from django_pgjobs.store.finish import finishing
+from django_pgjobs.store.run import cursors
+from django_pgjobs.store.steps import step_rows
 from tests import factories
 from tests.factories import WORKER, running_job
 from tests.store import rows
@@ -14,16 +16,16 @@ from tests.store.rows import HOUR
 
 pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
-STEP = steps.Step("a", "receive", 1)
+STEP = step_rows.Step("a", "receive", 1)
 
 WRITES = {
-    "start_attempts": lambda *claim: finish.start_attempts(connection, [claim]),
-    "reset_attempts": lambda *claim: steps.reset_attempts(connection, *claim),
-    "close_message": lambda *claim: steps.close_message(connection, *claim, "a"),
-    "begin_wait": lambda *claim: steps.begin_wait(
+    "start_attempts": lambda *claim: finishing.start_attempts(connection, [claim]),
+    "reset_attempts": lambda *claim: step_rows.reset_attempts(connection, *claim),
+    "close_message": lambda *claim: step_rows.close_message(connection, *claim, "a"),
+    "begin_wait": lambda *claim: step_rows.begin_wait(
         connection, *claim, STEP, None, is_watched=False
     ),
-    "save_step": lambda *claim: steps.save_step(connection, *claim, STEP, HOUR),
+    "save_step": lambda *claim: step_rows.save_step(connection, *claim, STEP, HOUR),
     "take_cursor": lambda *claim: cursors.take_cursor(connection, *claim),
     "save_cursor": lambda *claim: cursors.save_cursor(connection, *claim, "1"),
 }
@@ -54,5 +56,7 @@ def test_a_force_stop_applies_only_to_its_attempt_and_worker():
     error = "django_pgjobs.exceptions.LeaseLost"
     factories.JobAttemptFactory(job_id=1, fence_token=5, outcome="cancelled", error_class=error)
 
-    assert finish.find_force_stopped(connection, [(1, 5), (1, 6), (2, 5)], worker_id=WORKER) == [5]
-    assert finish.find_force_stopped(connection, [(1, 5)], worker_id="other") == []
+    assert finishing.find_force_stopped(
+        connection, [(1, 5), (1, 6), (2, 5)], worker_id=WORKER
+    ) == [5]
+    assert finishing.find_force_stopped(connection, [(1, 5)], worker_id="other") == []

@@ -9,7 +9,7 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     Success,
     complete_jobs,
     renew_leases,

@@ -6,9 +6,9 @@ import psycopg
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import hung_jobs
 from django_pgjobs.store.connections.pgpool import PGPOOL_COMMENT
 from django_pgjobs.store.monitoring.jobs import job_query_comment
+from django_pgjobs.store.run import hung_jobs
 from tests.factories import pending_job
 from tests.store.rows import HOUR
 

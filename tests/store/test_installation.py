@@ -7,7 +7,7 @@ from hashlib import sha256
 import pytest
 from django.db import connections
 
-from django_pgjobs.store.installation import identify_tables, read_installation
+from django_pgjobs.store.copies.installation import identify_tables, read_installation
 from tests.chaos.proxy import Proxy
 from tools.machine import LOOPBACK
 

@@ -8,8 +8,10 @@ from datetime import timedelta
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import enqueue, keys, redrives, replacement, schedules
+from django_pgjobs.store import enqueue, schedules
 from django_pgjobs.store.job_rows import KeyPolicy
+from django_pgjobs.store.keys import replacement, unique_keys
+from django_pgjobs.store.operations import redrives
 from django_pgjobs.worker.stages.debounce import update_outdated
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
@@ -34,15 +36,15 @@ def debounced_job(place, create=pending_job, gate=DEBOUNCE_GATE, **fields):
 def test_a_callers_key_matches_only_in_its_tenant():
     job = running_job(idempotency_key="k")
 
-    assert not keys.match_keys(connection, [new_job(tenant_id=7)], [job.id])
-    assert list(keys.match_keys(connection, [new_job()], [job.id]).values()) == [job.id]
+    assert not unique_keys.match_keys(connection, [new_job(tenant_id=7)], [job.id])
+    assert list(unique_keys.match_keys(connection, [new_job()], [job.id]).values()) == [job.id]
 
 
 def test_a_period_holds_only_the_key_of_its_tenant_and_name():
     rows.add_key(OTHER)
     jobs = [new_job(key_policy=KeyPolicy(period=HOUR), **fields) for fields in [{}, *OTHER_KEYS]]
 
-    holders = keys.take_keys(connection, jobs, released=[])
+    holders = unique_keys.take_keys(connection, jobs, released=[])
 
     assert [holder.job_id for holder in holders] == [OTHER, None, None, None]
 
@@ -51,14 +53,14 @@ def test_only_an_expired_job_loses_its_key():
     live = pending_job(idempotency_key="k", expires_at=FUTURE)
     expired = pending_job(idempotency_key="k", expires_at=PAST, tenant_id=7)
 
-    assert keys.find_expired(connection, [new_job(), new_job(tenant_id=7)]) == [expired.id]
-    assert keys.release_keys(connection, [live.id, expired.id]) == [expired.id]
+    assert unique_keys.find_expired(connection, [new_job(), new_job(tenant_id=7)]) == [expired.id]
+    assert unique_keys.release_keys(connection, [live.id, expired.id]) == [expired.id]
 
 
 def test_an_expired_job_shares_no_key():
     rows.add_position(KEY_GATE, pending_job(expires_at=PAST).id, 1)
 
-    assert keys.find_sharers(connection, [new_job()]) == {}
+    assert unique_keys.find_sharers(connection, [new_job()]) == {}
 
 
 def test_a_shared_key_refuses_only_its_own_duplicates():
@@ -71,7 +73,7 @@ def test_a_shared_key_refuses_only_its_own_duplicates():
 def test_a_job_that_waits_to_be_cancelled_as_superseded_holds_no_key():
     rows.add_position(KEY_GATE, blocked_job("key superseded").id, 1)
 
-    assert list(keys.find_holders(connection, [new_job()]).values()) == [None]
+    assert list(unique_keys.find_holders(connection, [new_job()]).values()) == [None]
 
 
 @pytest.mark.parametrize(
@@ -86,14 +88,14 @@ def test_a_key_prefers_a_job_without_parents_and_then_one_that_is_not_superseded
     for place, job in enumerate(jobs, 1):
         rows.add_position(KEY_GATE, job.id, place)
 
-    assert keys.find_by_key(connection, new_job()) == jobs[0].id
+    assert unique_keys.find_by_key(connection, new_job()) == jobs[0].id
 
 
 def test_a_job_gives_up_only_its_own_share_of_a_key():
     job, other = debounced_job(1), debounced_job(2)
     rows.add_position("group 0/g", job.id, 3)
 
-    keys.give_up_keys(connection, [job.id])
+    unique_keys.give_up_keys(connection, [job.id])
 
     assert select("place, job_id", "job_places") == [(2, other.id), (3, job.id)]
 
@@ -106,7 +108,7 @@ def test_a_key_is_pruned_once_its_period_is_over_and_its_job_has_started():
     rows.add_outcome(-waiting.id, 1)
     rows.add_outcome(-OTHER, 1)
 
-    keys.prune_keys(connection, limit=10)
+    unique_keys.prune_keys(connection, limit=10)
 
     assert select("idempotency_key", "job_keys") == ["current", "waiting"]
     assert select("batch_id", "pgjobs_batch_outcomes") == [-waiting.id]
@@ -129,16 +131,16 @@ def test_only_a_job_that_is_not_superseded_has_next_runs():
     for place, run in enumerate(runs, 1):
         rows.add_position(KEY_GATE, run.id, place)
 
-    assert keys.find_next_runs(connection, [job.id, superseded.id]) == {runs[0].id: job.id}
+    assert unique_keys.find_next_runs(connection, [job.id, superseded.id]) == {runs[0].id: job.id}
 
 
 class TestDebounce:
     def test_a_call_is_not_merged_into_an_expired_job(self):
         debounced_job(1, expires_at=PAST)
-        assert keys.lock_debounced(connection, [DEBOUNCED]) == {}
+        assert unique_keys.lock_debounced(connection, [DEBOUNCED]) == {}
 
         live = debounced_job(2, expires_at=FUTURE)
-        assert list(keys.lock_debounced(connection, [DEBOUNCED]).values()) == [live.id]
+        assert list(unique_keys.lock_debounced(connection, [DEBOUNCED]).values()) == [live.id]
 
     @pytest.mark.parametrize(("create", "calls"), [(completed_job, [2]), (cancelled_job, [])])
     def test_a_job_gets_the_latest_arguments_of_its_key_unless_cancelled(self, create, calls):
@@ -146,7 +148,7 @@ class TestDebounce:
         debounced_job(2, create)
         debounced_job(3, gate="debounce 7/other")
 
-        outdated = keys.lock_outdated(connection, [job.id])
+        outdated = unique_keys.lock_outdated(connection, [job.id])
 
         assert [json.loads(one.payload)["call"] for one in outdated] == calls
 
@@ -164,7 +166,7 @@ class TestDebounce:
         debounced_job(3)
         shared = debounced_job(4, running_job, gate=KEY_GATE)
 
-        keys.keep_debounced(connection, [first.id, shared.id])
+        unique_keys.keep_debounced(connection, [first.id, shared.id])
 
         assert select("idempotency_key, job_id", "job_keys") == [(DEBOUNCE_GATE, second.id)]
 
@@ -179,7 +181,7 @@ class TestDebounce:
 def test_a_finished_job_keeps_its_key_only_if_it_succeeded():
     jobs = [completed_job(), cancelled_job()]
 
-    assert keys.find_successes(connection, ids(jobs), since=PAST) == [jobs[0].id]
+    assert unique_keys.find_successes(connection, ids(jobs), since=PAST) == [jobs[0].id]
 
 
 def test_the_unique_index_decides_only_for_a_key_that_is_not_shared():
@@ -212,7 +214,7 @@ def test_a_merged_call_removes_only_the_positions_of_its_job():
     rows.add_position("group 0/g", job.id, 3)
     moved = new_job(key_policy=DEBOUNCED.key_policy, group_key="h")
 
-    keys.lock_debounced(connection, [DEBOUNCED])
+    unique_keys.lock_debounced(connection, [DEBOUNCED])
     replacement.replace_jobs(connection, {job.id: moved})
 
     assert select("job_id", "job_places") == [other.id]
@@ -231,7 +233,9 @@ def test_a_superseded_or_started_duplicate_is_not_waiting(fields, state):
     job = pending_job(**fields)
     rows.add_position(KEY_GATE, job.id, 1)
 
-    (found,) = keys.find_duplicates(connection, [new_job()], starts_within=HOUR, own_id=None)
+    (found,) = unique_keys.find_duplicates(
+        connection, [new_job()], starts_within=HOUR, own_id=None
+    )
 
     assert (found.state, found.holds_key) == (state, False)
 
@@ -241,12 +245,12 @@ def test_a_fresh_claim_is_running_if_it_is_the_caller_or_the_clock_was_set_back(
     running_job(idempotency_key="c", locked_at=FUTURE)
     jobs = [new_job(idempotency_key=key) for key in "abc"]
 
-    found = keys.find_duplicates(connection, jobs, starts_within=HOUR, own_id=own.id)
+    found = unique_keys.find_duplicates(connection, jobs, starts_within=HOUR, own_id=own.id)
 
     assert {one.position: one.state for one in found} == {1: "running", 2: "claimed", 3: "running"}
 
 
-@pytest.mark.parametrize("release", [keys.give_up_keys, keys.release_keys])
+@pytest.mark.parametrize("release", [unique_keys.give_up_keys, unique_keys.release_keys])
 def test_a_job_that_loses_its_key_notes_it_beside_its_other_meta(release):
     job = pending_job(idempotency_key="k", expires_at=PAST, meta={"tags": ["a"]})
 
@@ -262,8 +266,8 @@ def test_the_record_of_the_latest_job_is_renewed_for_as_long_as_a_redrive_is_pos
     for gate in (KEY_GATE, DEBOUNCE_GATE):
         rows.add_key(OTHER, idempotency_key=gate, expires_at=PAST)
 
-    keys.keep_latest(connection, [new_job()], [job.id])
-    keys.keep_debounced(connection, [job.id])
+    unique_keys.keep_latest(connection, [new_job()], [job.id])
+    unique_keys.keep_debounced(connection, [job.id])
 
     assert (
         select("job_id, extract(day FROM expires_at - taken_at)", "job_keys") == [(job.id, 92)] * 2
@@ -273,13 +277,13 @@ def test_the_record_of_the_latest_job_is_renewed_for_as_long_as_a_redrive_is_pos
 def test_a_history_that_is_kept_forever_can_always_be_redriven(settings):
     settings.PGJOBS = {"HISTORY_RETENTION": None}
 
-    assert keys.redrive_period() > timedelta(days=36_500)
+    assert unique_keys.redrive_period() > timedelta(days=36_500)
 
 
 def test_a_replace_exempts_all_the_jobs_that_it_has_changed():
     old, *changed = ids(running_job(meta={"key_gate": KEY_GATE}) for _ in range(4))
 
-    keys.keep_latest(connection, [new_job()], changed[:1], {changed[0]: changed[1:]})
+    unique_keys.keep_latest(connection, [new_job()], changed[:1], {changed[0]: changed[1:]})
 
     assert replacement.find_superseded(connection, [old, *changed]) == [old]
 
@@ -293,7 +297,7 @@ def test_a_period_counts_only_for_a_throttled_job_but_an_unfinished_holder_alway
         *(new_job(key_policy=policy, idempotency_key=key) for key in ("k", "other")),
     ]
 
-    assert keys.find_holders(connection, jobs) == {1: None, 2: finished, 3: waiting}
+    assert unique_keys.find_holders(connection, jobs) == {1: None, 2: finished, 3: waiting}
 
 
 def test_only_waiting_debounced_jobs_with_other_arguments_are_outdated():
@@ -301,7 +305,7 @@ def test_only_waiting_debounced_jobs_with_other_arguments_are_outdated():
     rows.add_position(DEBOUNCE_GATE, pending_job(payload={"call": 4}).id, 3)
     latest = debounced_job(4, group_key="g")
 
-    outdated = keys.lock_outdated(connection, [latest.id])
+    outdated = unique_keys.lock_outdated(connection, [latest.id])
 
     assert [(one.id, one.group_key) for one in outdated] == [(waiting.id, "g")]
 
@@ -309,6 +313,6 @@ def test_only_waiting_debounced_jobs_with_other_arguments_are_outdated():
 def test_a_finished_debounced_job_is_forgotten_without_the_others():
     waiting, _ = debounced_job(1), debounced_job(2, completed_job)
 
-    assert keys.find_by_key(connection, DEBOUNCED) == waiting.id
-    keys.lock_debounced(connection, [DEBOUNCED])
+    assert unique_keys.find_by_key(connection, DEBOUNCED) == waiting.id
+    unique_keys.lock_debounced(connection, [DEBOUNCED])
     assert select("job_id", "job_places") == [waiting.id]

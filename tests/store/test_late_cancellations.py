@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from tests.factories import WORKER, running_job
 from tests.store import rows
 from tests.store.rows import select

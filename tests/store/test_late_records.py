@@ -6,7 +6,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.finish import Success, adopt_job, record_job
+from django_pgjobs.store.finish.finishing import Success, adopt_job, record_job
 from tests import factories
 from tests.factories import WORKER
 from tests.store import rows

@@ -8,7 +8,11 @@ from django import db
 from psycopg import errors
 from psycopg.pq import DiagnosticField
 
-from django_pgjobs.store.outages import is_transient, is_unavailable, outages_as_operational
+from django_pgjobs.store.connections.outages import (
+    is_transient,
+    is_unavailable,
+    outages_as_operational,
+)
 
 
 def error_of(code, message="", **fields):

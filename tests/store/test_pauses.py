@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store.pauses import read_job_pauses, release_resumed_jobs
+from django_pgjobs.store.operations.pauses import read_job_pauses, release_resumed_jobs
 from tests.store import rows
 from tests.store.rows import FUTURE, HOUR, PAST
 

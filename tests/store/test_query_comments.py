@@ -8,10 +8,10 @@ import psycopg
 import pytest
 
 from django_pgjobs.store.connections.pgpool import PGPOOL_COMMENT
-from django_pgjobs.store.handlers import cancel_orphaned_query
-from django_pgjobs.store.hung_jobs import cancel_job_queries, end_sessions
 from django_pgjobs.store.monitoring import jobs
 from django_pgjobs.store.monitoring.jobs import find_lock_holder, find_query, job_query_comment
+from django_pgjobs.store.run.handlers import cancel_orphaned_query
+from django_pgjobs.store.run.hung_jobs import cancel_job_queries, end_sessions
 from tests import factories
 from tests.fixtures.database import TIMEOUT, wait_until_blocked
 from tests.store.rows import HOUR

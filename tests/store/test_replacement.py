@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import replacement
 from django_pgjobs.store.gates import batches
 from django_pgjobs.store.job_rows import KeyPolicy
+from django_pgjobs.store.keys import replacement
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import FUTURE, OTHER, PAST, blocked_job, ids, new_job, select

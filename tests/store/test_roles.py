@@ -7,8 +7,8 @@ from uuid import uuid4
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import roles
-from django_pgjobs.store.roles import Privilege
+from django_pgjobs.store.connections import roles
+from django_pgjobs.store.connections.roles import Privilege
 
 pytestmark = pytest.mark.django_db
 

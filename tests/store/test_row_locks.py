@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from django_pgjobs.store import messages, redrives
+from django_pgjobs.store.operations import redrives
+from django_pgjobs.store.steps import messages
 from tests.factories import cancelled_job, pending_job, running_job
 from tests.store import rows
 

@@ -9,13 +9,13 @@ import pytest
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import actions
 from django_pgjobs.states import MAX_AGE, TRANSITIONS, JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs, reschedule_jobs
-from django_pgjobs.store.breakers import release_held_jobs
-from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.expiry import expire_retries
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.finish.expiry import expire_retries
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
+from django_pgjobs.store.gates.breakers import release_held_jobs
 from django_pgjobs.store.gates.dependencies import hold_dependents
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.operations.administer import cancel_jobs, reschedule_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from tests import factories
 from tests.invariants import check_invariants
 from tests.store.calls import claim_jobs, complete, end, new_job, reap

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.store.claim import (
+from django_pgjobs.store.claim.claiming import (
     list_queues_below_caps,
     list_queues_of_others,
     wake_idle_workers,

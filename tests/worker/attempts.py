@@ -8,7 +8,7 @@ from dataclasses import replace
 from django_pgjobs import ChunkedJob, JobContext
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import THREADS
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.worker.attempts import Attempt, Phase, build_context
 from tests.factories import WORKER
 

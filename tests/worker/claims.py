@@ -9,8 +9,8 @@ from typing import Any
 import psycopg
 
 from django_pgjobs.conf import PgJobsSettings
-from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.claim.claiming import ClaimedJob
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.worker.claim import chores
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from django_pgjobs.worker.claim.tenant_walk import TenantWalker

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.claim.claiming import ClaimedJob
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.store.monitoring.statistics import read_history
 
 

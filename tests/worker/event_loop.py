@@ -12,7 +12,7 @@ from django_pgjobs import JobContext
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.loop import LoopPool
 from django_pgjobs.worker.run.execution import AsyncExecution

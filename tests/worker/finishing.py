@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.finish.finisher import Finisher, split_batch
 from django_pgjobs.worker.finish.measurements import Measurements

@@ -10,14 +10,14 @@ from django.db import transaction
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     UnsuccessfulEnding,
     end_attempts,
     renew_leases,
     report_progress,
 )
 from django_pgjobs.store.maintenance.upkeep import reap_leases
+from django_pgjobs.store.operations.administer import cancel_jobs
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.atomic import run_atomically
 from tests.worker.claims import claimer

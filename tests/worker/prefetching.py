@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from tests.factories import pending_job
 
 

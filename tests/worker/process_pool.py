@@ -8,8 +8,8 @@ from random import Random
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
+from django_pgjobs.store.finish.finishing import EndedJob
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.process_runner import ProcessOptions

@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, JobAttempt
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.execution import Execution

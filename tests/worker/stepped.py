@@ -12,7 +12,7 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.store import execute
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests.factories import pending_job
 

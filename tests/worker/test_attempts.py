@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight, add_waiting, take_all
 from django_pgjobs.worker.capacity import PoolLoad
 from tests.worker.attempts import chunk_of, new_attempt

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs import Limit, enqueue_many
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.store.claim import count_limited_jobs
+from django_pgjobs.store.claim.claiming import count_limited_jobs
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.worker import ExitReason, Worker, seconds_until_room
 from tests import factories

@@ -11,7 +11,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django_pgjobs import Limit
 from django_pgjobs.commands import schedule_command
 from django_pgjobs.conf.default_settings import PgJobsSettings
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.isolation import ExclusiveHandlers
 from django_pgjobs.worker.run.stopping.halts import Haltable

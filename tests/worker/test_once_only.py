@@ -10,7 +10,7 @@ from django_pgjobs.exceptions import JobInterrupted
 from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Success, start_attempts
+from django_pgjobs.store.finish.finishing import Success, start_attempts
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 
-from django_pgjobs.store.outage_log import LOG_EVERY, Outage, describe
+from django_pgjobs.store.connections.outage_log import LOG_EVERY, Outage, describe
 from django_pgjobs.worker.outages import PoisonRowDetector
 
 ERROR = psycopg.OperationalError("connection refused")
@@ -61,7 +61,7 @@ def test_the_end_of_an_outage_names_its_shard_and_promises_no_retry(caplog):
 
 def test_a_long_outage_is_logged_again(caplog, monkeypatch):
     now, outage = 0, Outage("Claiming failed, will retry")
-    monkeypatch.setattr("django_pgjobs.store.outage_log.monotonic", lambda: now)
+    monkeypatch.setattr("django_pgjobs.store.connections.outage_log.monotonic", lambda: now)
 
     for _ in range(3):
         outage.note(ERROR)

@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import ProcessDied
 from django_pgjobs.handler.context import StopReason, tell_to_stop
 from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
-from django_pgjobs.store.finish import end_attempts
+from django_pgjobs.store.finish.finishing import end_attempts
 from django_pgjobs.store.maintenance.upkeep import delete_lost_workers
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.failures import process_died

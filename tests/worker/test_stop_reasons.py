@@ -12,7 +12,7 @@ import pytest
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import Success, UnsuccessfulEnding
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.watchdog import VitalThread
 from django_pgjobs.worker.worker import ExitReason, Worker

@@ -8,8 +8,8 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from django_pgjobs.store.outage_log import describe
-from django_pgjobs.store.outages import is_transient
+from django_pgjobs.store.connections.outage_log import describe
+from django_pgjobs.store.connections.outages import is_transient
 from django_pgjobs.worker.outages import LONGEST_PAUSE, choose_backoff_seconds
 
 

@@ -11,8 +11,8 @@ import pytest
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import EndedJob, Success, complete_jobs
+from django_pgjobs.store.claim.claiming import ClaimedJob
+from django_pgjobs.store.finish.finishing import EndedJob, Success, complete_jobs
 from django_pgjobs.store.gates.dependencies import gates_opened_by
 from django_pgjobs.worker.claim.admission import Admission
 from django_pgjobs.worker.declarations import Declarations

@@ -18,7 +18,7 @@ from django.utils.text import Truncator
 
 from ...conf import get_connection, get_settings, get_shards
 from ...exceptions import ShardUnavailable
-from ...store import edits
+from ...store.operations import edits
 from ...utils.translation import gettext as _
 from .shards import ask_first_available
 

@@ -22,7 +22,7 @@ from ...exceptions import ShardUnavailable
 from ...operations.access.tenants import tenant_scope
 from ...operations.tenant_names import find_tenant_id
 from ...shards import ask_each, shard_of, shard_of_tenant
-from ...store.outages import is_unavailable
+from ...store.connections.outages import is_unavailable
 from ...utils.translation import gettext as _
 from .links import admin_url, overview_url, parse_url_id
 

@@ -23,7 +23,7 @@ from ...models import ActiveJob, CompletedJob
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, SETTLE, JobStatus
-from ...store.pauses import JobPauseState, read_job_pauses
+from ...store.operations.pauses import JobPauseState, read_job_pauses
 from ...utils.translation import gettext as _
 from ..common.base import ExtraPagesAdmin
 from ..common.charts import chart_of_counts, chart_of_times

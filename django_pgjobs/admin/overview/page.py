@@ -35,10 +35,10 @@ from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...operations.actions import PAUSE_QUEUE
 from ...states import JobStatus
-from ...store.environment import find_original
+from ...store.copies.environment import find_original
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ...store.monitoring.server import ServerMode
-from ...store.pauses import read_job_pauses
+from ...store.operations.pauses import read_job_pauses
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..common.base import may_see_payloads

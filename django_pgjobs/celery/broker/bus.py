@@ -33,13 +33,13 @@ from kombu.utils import json
 
 from ...conf import PgJobsSettings, first_shard, get_shards
 from ...definitions.privacy.encryption import decrypt_arguments, encrypt_arguments
-from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
+from ...store.celery.bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.bounded import wait_for_notifications
 from ...store.connections.lending import borrow_instead_of
+from ...store.connections.outage_log import Outage
+from ...store.connections.outages import is_unavailable
 from ...store.connections.sessions import Session, SessionOptions, connect_separately
 from ...store.connections.stateless import may_listen
-from ...store.outage_log import Outage
-from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
 

@@ -21,7 +21,7 @@ from kombu import serialization
 from kombu.transport import virtual
 from kombu.transport.virtual.exchange import TopicExchange
 
-from ...store.celery_bus import BusMessage
+from ...store.celery.bus import BusMessage
 from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import (
     ONE_RETRY,

@@ -28,7 +28,7 @@ from ...models.workers import is_unresponsive
 from ...producer.options import to_aware_utc
 from ...shards import ask_each
 from ...states import JobStatus
-from ...store.celery_tasks import REVOCATION_LIFETIME
+from ...store.celery.tasks import REVOCATION_LIFETIME
 from ..loading import find_app, load_app
 from ..messages import STAMP_PREFIX, find_task_id, read_call
 from . import revoking

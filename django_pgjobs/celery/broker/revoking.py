@@ -22,9 +22,9 @@ from ...operations import actions
 from ...schema.job_meta import STAMPS, TASK_ID
 from ...shards import ask_each
 from ...states import JobStatus
-from ...store.celery_bus import may_command
-from ...store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
-from ...store.roles import may_cancel
+from ...store.celery.bus import may_command
+from ...store.celery.tasks import find_task_jobs, prune_revocations, revoke_tasks
+from ...store.connections.roles import may_cancel
 from .. import internals
 from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import is_in_test

@@ -33,10 +33,10 @@ from ...producer.tenants import default_tenant
 from ...producer.transactions import check_transactions
 from ...schema.job_meta import STAMPS, TASK_ID
 from ...shards import on_shard, shard_for
-from ...store.celery_tasks import find_sent_task
+from ...store.celery.tasks import find_sent_task
+from ...store.connections.outages import failed_to_connect, is_unavailable
+from ...store.connections.roles import set_tenant_setting
 from ...store.enqueue import NewJob
-from ...store.outages import failed_to_connect, is_unavailable
-from ...store.roles import set_tenant_setting
 from ..bookkeeping import (
     as_django_connection,
     connection_for_send,

@@ -23,7 +23,7 @@ from ...exceptions import ProcessDied
 from ...handler.context import encrypts_values, running_job, set_running_job
 from ...sentry import protect_process
 from ...states import SETTLE_QUEUE
-from ...store.finish import AttemptOutcome
+from ...store.finish.finishing import AttemptOutcome
 from ...worker.attempts import Attempt
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions

@@ -15,7 +15,7 @@ from typing import Final
 
 from ...definitions.registry import Registry
 from ...states import SETTLE_QUEUE
-from ...store.celery_tasks import is_task_next
+from ...store.celery.tasks import is_task_next
 from ...store.execute import Executor
 from ...worker.options import WorkerOptions
 from ...worker.stages.interface import IntegrationStages

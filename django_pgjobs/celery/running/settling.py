@@ -30,7 +30,7 @@ from ...operations.privacy.erased_tasks import task_outline
 from ...schema.job_meta import OUTLINE
 from ...shards import on_shard
 from ...states import JobStatus
-from ...store.celery_tasks import was_cancelled_by_erasure
+from ...store.celery.tasks import was_cancelled_by_erasure
 from ...store.execute import JobId
 from .. import internals
 from ..loading import uses_transport

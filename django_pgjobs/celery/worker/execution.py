@@ -29,10 +29,10 @@ from ...handler.context import set_running_job
 from ...handler.stderr import with_stderr
 from ...outcomes import ERRORS_AND_OUTCOMES
 from ...sentry import protect_process
-from ...store.celery_tasks import TaskState
-from ...store.claim import ClaimedJob
+from ...store.celery.tasks import TaskState
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, Success, UnsuccessfulEnding
+from ...store.finish.finishing import AttemptOutcome, Success, UnsuccessfulEnding
 from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
 from ...worker.run.connections.reuse import (

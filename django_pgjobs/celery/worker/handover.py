@@ -34,7 +34,7 @@ from ...exceptions import JobTimeout, ProcessDied
 from ...handler.context import is_final_error, mark_final_error
 from ...handler.queued_mail import forget_mail
 from ...handler.shutdowns import SIGNAL_SPREAD
-from ...store.finish import AttemptOutcome
+from ...store.finish.finishing import AttemptOutcome
 from ...worker.attempts import Attempt
 from ...worker.run.outcomes.failures import classify, process_died, requeued
 from ...worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown

@@ -36,9 +36,9 @@ from ...definitions.privacy.removal import clean_arguments
 from ...exceptions import UndecodablePayload
 from ...outcomes import ERRORS_AND_OUTCOMES
 from ...sentry import protect_process
-from ...store.celery_tasks import TaskState
-from ...store.claim import ClaimedJob
-from ...store.finish import AttemptOutcome, Success
+from ...store.celery.tasks import TaskState
+from ...store.claim.claiming import ClaimedJob
+from ...store.finish.finishing import AttemptOutcome, Success
 from ...worker.attempts import Attempt, Phase
 from ...worker.capacity import MAX_IN_FLIGHT, PoolLoad
 from ...worker.pools.factory import PoolDependencies

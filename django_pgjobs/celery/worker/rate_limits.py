@@ -20,7 +20,7 @@ from typing import Final
 
 from django.db import Error
 
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import JobId
 from ...store.schedules import list_unfinished_jobs
 from ...worker.capacity import MAX_PREFETCH_WAIT

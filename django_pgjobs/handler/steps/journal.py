@@ -51,8 +51,8 @@ from ...outcomes import (
     is_error_or_outcome,
     without_group,
 )
-from ...store.step_marks import mark_fatal, mark_replayed
-from ...store.steps import PATCH, Step
+from ...store.steps.step_marks import mark_fatal, mark_replayed
+from ...store.steps.step_rows import PATCH, Step
 from ..errors import error_chain
 from ..output import START, Section
 from ..timeouts import has_timed_out

@@ -13,7 +13,7 @@ import json
 from typing import TYPE_CHECKING
 
 from ...exceptions import StepOrderError
-from ...store.steps import PATCH, Step
+from ...store.steps.step_rows import PATCH, Step
 
 if TYPE_CHECKING:
     from .journal import Journal

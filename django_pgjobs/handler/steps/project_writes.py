@@ -14,11 +14,11 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from ...conf import get_settings
 from ...outcomes import ERRORS_AND_OUTCOMES
-from ...store.celery_tasks import read_transaction_id
+from ...store.celery.tasks import read_transaction_id
+from ...store.connections.outages import is_unavailable
 from ...store.connections.sessions import connect_separately
-from ...store.cursors import take_cursor
-from ...store.outages import is_unavailable
-from ...store.step_marks import mark_started, use_read_committed
+from ...store.run.cursors import take_cursor
+from ...store.steps.step_marks import mark_started, use_read_committed
 from ..persistence import is_in_transaction
 from ..transactions import HandlerTransaction
 

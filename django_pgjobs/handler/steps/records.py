@@ -25,12 +25,19 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...arguments.payloads import encode
 from ...exceptions import LeaseLost
 from ...outcomes import ERRORS_AND_OUTCOMES, Suspended
-from ...store.cursors import take_cursor
+from ...store.connections.outages import is_unavailable
 from ...store.execute import Send, run
-from ...store.handlers import run_as_record, skip_on_serialization_failure
-from ...store.outages import is_unavailable
-from ...store.step_marks import open_step
-from ...store.steps import PATCH, Step, is_breaker_open, read_steps, reset_attempts, save_step
+from ...store.run.cursors import take_cursor
+from ...store.run.handlers import run_as_record, skip_on_serialization_failure
+from ...store.steps.step_marks import open_step
+from ...store.steps.step_rows import (
+    PATCH,
+    Step,
+    is_breaker_open,
+    read_steps,
+    reset_attempts,
+    save_step,
+)
 from ..encryption import should_encrypt_values
 from ..persistence import retry_through_outage
 from ..transactions import HandlerTransaction
@@ -189,7 +196,7 @@ class Records:
     def mark(self, statement: Callable[..., None], *arguments: object) -> None:
         """Write a mark that only informs operators, so its failure must not end the attempt.
 
-        ``statement`` is a function of store/step_marks.py.
+        ``statement`` is a function of store/steps/step_marks.py.
         """
         with suppress(Error):
             self.persist(

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from django.db import Error, connections
 
 from ...exceptions import StepError
-from ...store.step_marks import mark_unreached
-from ...store.steps import Step, read_steps
+from ...store.steps.step_marks import mark_unreached
+from ...store.steps.step_rows import Step, read_steps
 from ..persistence import is_in_transaction, retry_through_outage
 from ..timeouts import has_timed_out
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from django.db import Error, connections
 
-from ...store.messages import count_unread_messages
+from ...store.steps.messages import count_unread_messages
 from ..persistence import is_in_transaction
 
 if TYPE_CHECKING:

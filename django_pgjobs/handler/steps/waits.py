@@ -27,9 +27,9 @@ from ...conf import LONGEST_DURATION, get_settings
 from ...exceptions import EncryptionKeyMissing, ShardUnavailable, StepError
 from ...shards import ask_for
 from ...states import JobStatus
-from ...store.administer import limit_lock_wait
 from ...store.gates.dependencies import EndedParent
-from ...store.steps import (
+from ...store.operations.administer import limit_lock_wait
+from ...store.steps.step_rows import (
     AwaitedState,
     Step,
     Wait,

@@ -15,7 +15,7 @@ from django.db import connections
 from ...conf import get_settings, get_shards
 from ...schema.job_meta import WORKFLOWS, read_meta_entry
 from ...shards import noting_outage
-from ...store import children
+from ...store.steps import children
 from .records import Records
 
 if TYPE_CHECKING:

@@ -30,14 +30,13 @@ from ...exceptions import InvalidSchedule
 from ...policies import Overlap
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.keys.restarts import failure_dependency, meta_with_predecessor
-from ...store.administer import limit_lock_wait
-from ...store.children import record_needs
 from ...store.enqueue import find_declaration, wake_workers
 from ...store.execute import Executor, JobId
 from ...store.gates.dependencies import add_dependencies
 from ...store.gates.unblocking import record_changes
-from ...store.replacement import wait_for_duplicates
-from ...store.restarts import HolderState, read_outgoing, yield_key
+from ...store.keys.replacement import wait_for_duplicates
+from ...store.keys.restarts import HolderState, read_outgoing, yield_key
+from ...store.operations.administer import limit_lock_wait
 from ...store.schedules import (
     DueSchedule,
     FiredSlot,
@@ -52,6 +51,7 @@ from ...store.schedules import (
     prune_slots,
     skip_slots,
 )
+from ...store.steps.children import record_needs
 from ..service import Report
 from .due import Decision, decide, jitter_delay
 

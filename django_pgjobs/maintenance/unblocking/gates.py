@@ -17,7 +17,6 @@ import psycopg
 
 from ...producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ...schema.gate_names import BATCH, JOB, LIMIT
-from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
 from ...store.gates.admission import (
@@ -35,7 +34,8 @@ from ...store.gates.unblocking import (
     release_tickets,
     unblock_stalled,
 )
-from ...store.keys import prune_keys
+from ...store.keys.unique_keys import prune_keys
+from ...store.run.cursors import prune_cursors
 from ..service import Report
 
 

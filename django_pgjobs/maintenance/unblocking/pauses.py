@@ -10,7 +10,7 @@ from typing import Any
 import psycopg
 
 from ...store.maintenance.upkeep import end_pauses
-from ...store.pauses import end_job_pauses, end_tenant_pauses, release_resumed_jobs
+from ...store.operations.pauses import end_job_pauses, end_tenant_pauses, release_resumed_jobs
 from ..service import Report
 from .gates import report_unblocked
 

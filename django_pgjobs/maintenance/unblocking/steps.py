@@ -11,7 +11,7 @@ from typing import Any, Final
 import psycopg
 
 from ...store.enqueue import wake_workers
-from ...store.steps import ReviewedWait, resume_jobs, review_messages, review_waits
+from ...store.steps.step_rows import ReviewedWait, resume_jobs, review_messages, review_waits
 from ..service import Report
 
 #: Batches of waits to check in one run. More waits take several runs, so the load is bounded.

@@ -9,7 +9,7 @@ from django.db import connections
 
 from ...monitoring.database.schema import require_schema
 from ...operations.copies import adopt_copy, require_copy
-from ...store.environment import find_original, read_environment
+from ...store.copies.environment import find_original, read_environment
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..shard_command import DatabaseCommand, add_shard_option, chosen_shards
 

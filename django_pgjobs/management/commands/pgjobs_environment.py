@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from ...conf import get_connection, get_settings
 from ...monitoring.database.schema import require_schema
 from ...operations.environment import change_mark, rename_environment
-from ...store.environment import find_original, read_environment
+from ...store.copies.environment import find_original, read_environment
 from ..interaction import shell_user
 from ..shard_command import ShardCommand
 

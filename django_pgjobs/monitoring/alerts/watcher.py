@@ -44,11 +44,11 @@ from ...definitions.registry import registry
 from ...handler.denials import ConnectionFailed, classify_denial
 from ...operations.tenant_names import replace_hashed_ids
 from ...shards import on_shard
-from ...store.alerts import AlertLease, save_alerts, take_alerts
 from ...store.connections.lending import borrow_instead_of
 from ...store.connections.sessions import Session, SessionOptions, new_process_id
-from ...store.environment import is_foreign
+from ...store.copies.environment import is_foreign
 from ...store.execute import expecting_no_rows
+from ...store.monitoring.alerts import AlertLease, save_alerts, take_alerts
 from ...utils.translation import gettext as _
 from ..database.schema import first_line
 from ..log_relay import relayed_logging

@@ -15,10 +15,10 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...operations.access.visibility import hidden_tables
+from ...store.connections.outages import is_unavailable, outages_as_operational
+from ...store.copies.environment import explain_environment_mismatch
 from ...store.ddl import created_names
-from ...store.environment import explain_environment_mismatch
 from ...store.migrations import ThreadSafeLoader
-from ...store.outages import is_unavailable, outages_as_operational
 from ...store.shards.ids import read_shard_number
 
 _APP = "django_pgjobs"

@@ -26,8 +26,8 @@ from ...schema.gate_names import (
     gate_label,
     split_gate,
 )
-from ...store.breakers import PACING_REASON, BreakerState
 from ...store.execute import Executor
+from ...store.gates.breakers import PACING_REASON, BreakerState
 from ...store.monitoring.gates import (
     LimitCapacity,
     find_job_ahead,

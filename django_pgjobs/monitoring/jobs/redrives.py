@@ -15,7 +15,7 @@ from ...schema.mail_names import is_unknown_address
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
-from ...store.redrives import check_redrives
+from ...store.operations.redrives import check_redrives
 from ...utils.translation import gettext as _
 from .repairs import (
     describe_hooks,

@@ -22,7 +22,7 @@ from ...operations.actions.step_forecasts import HAS_NO_OUTCOME, IS_UNSTORABLE, 
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
-from ...store.steps import PATCH
+from ...store.steps.step_rows import PATCH
 from ...utils.translation import gettext as _
 from ..database.findings import format_number
 from ..status.remedies import Action, Remedy, remedy

@@ -28,7 +28,7 @@ from ...states import JobStatus
 from ...store.monitoring.jobs import TenantCap
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import BlockedJobs, Blocker, LimitRule
-from ...store.pauses import JobPauseState
+from ...store.operations.pauses import JobPauseState
 from .late_queues import Occupancy
 from .lateness import Backlog, is_dependency, is_late
 from .problems import Problem

@@ -21,8 +21,8 @@ from ...conf import PgJobsSettings, get_settings
 from ...policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
 from ...states import EXPIRED_FINGERPRINT
-from ...store.breakers import BreakerState, read_breakers
 from ...store.execute import Executor
+from ...store.gates.breakers import BreakerState, read_breakers
 from ...store.maintenance.database_state import DatabaseState, read_database_state
 from ...store.maintenance.epochs import Epochs, read_epochs
 from ...store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
@@ -55,7 +55,7 @@ from ...store.monitoring.workers import (
     list_unsynced_schedules,
     read_vitals,
 )
-from ...store.pauses import JobPauseState, read_job_pauses
+from ...store.operations.pauses import JobPauseState, read_job_pauses
 from ...store.schedules import LateSchedule, list_late_schedules
 from ...store.shards.ids import list_held_tenants
 from ..errors import is_muted

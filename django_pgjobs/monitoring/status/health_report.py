@@ -11,8 +11,8 @@ from django.core.management.base import CommandError
 
 from ...conf import get_connection, get_settings
 from ...shards import ask_each
+from ...store.connections.outages import close_if_broken
 from ...store.connections.sessions import SessionOptions, connect
-from ...store.outages import close_if_broken
 from ..database.schema import first_line, require_usable_schema
 from ..tenant_keys import tenant_labels_for_alerts
 from .disruptions import find_write_problem

@@ -17,9 +17,9 @@ from ...definitions.registry import registry
 from ...handler.errors import http_status_in
 from ...schema.mail_names import REFUSED_MAIL, UNCONFIRMED_MAIL, is_unknown_address
 from ...states import EXPIRED_FINGERPRINT
-from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
 from ...store.monitoring.stuck import Failures
+from ...store.operations.administer import NO_ERROR
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..database.findings import format_number

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...store.breakers import BreakerState
+from ...store.gates.breakers import BreakerState
 from ...store.monitoring.queues import QueueState
 from ...store.schedules import LateSchedule
 from .problems import COUNT_AT_MOST

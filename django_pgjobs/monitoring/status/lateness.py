@@ -23,8 +23,8 @@ from ...handler.errors import was_refused
 from ...handler.lifecycle import TIME_LIMIT
 from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT, host_breaker_name
 from ...states import EVENT_JOBS, JobStatus
-from ...store.breakers import BreakerState
 from ...store.execute import Executor
+from ...store.gates.breakers import BreakerState
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit, list_exhausted_limits
 from ...store.monitoring.jobs import TenantCap, UsualTime, list_caps, read_usual_times

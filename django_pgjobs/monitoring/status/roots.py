@@ -27,10 +27,10 @@ from typing import Final
 from ...handler.errors import was_refused
 from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ...states import EVENT_JOBS, JobStatus
-from ...store.breakers import BreakerState
+from ...store.gates.breakers import BreakerState
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import BlockedJobs, Blocker, Failures, LimitRule, LongRun
-from ...store.pauses import JobPauseState
+from ...store.operations.pauses import JobPauseState
 from . import stuck_problems
 from .late_queues import explain_long_runs
 from .lateness import (

@@ -20,7 +20,7 @@ from typing import Final
 from ...conf import get_settings
 from ...schema.gate_names import gate_label
 from ...states import KILLED_WHILE_STOPPING
-from ...store.breakers import BreakerState
+from ...store.gates.breakers import BreakerState
 from ...store.maintenance.database_state import DatabaseState, ServerState
 from ...store.monitoring.gates import HeldJobs
 from ...store.monitoring.queues import QueueState

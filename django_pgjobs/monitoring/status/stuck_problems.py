@@ -17,7 +17,7 @@ from ...states import JobStatus
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit
 from ...store.monitoring.jobs import TenantCap, UsualTime
-from ...store.pauses import JobPauseState
+from ...store.operations.pauses import JobPauseState
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration

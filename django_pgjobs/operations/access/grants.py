@@ -13,14 +13,14 @@ from typing import Final
 
 from ...schema.gate_names import DEBOUNCE, GROUP, KEY
 from ...store.cached_plans import list_optional_functions
-from ...store.ddl import callable_functions, read_cached_plans
-from ...store.execute import Executor
-from ...store.roles import (
+from ...store.connections.roles import (
     Privilege,
     list_missing_privileges,
     list_process_roles,
     list_unprotected_tables,
 )
+from ...store.ddl import callable_functions, read_cached_plans
+from ...store.execute import Executor
 from ...utils.translation import gettext as _
 
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"

@@ -26,7 +26,7 @@ from ...store.gates.cancelled_batches import (
     mark_batch_cancelled,
 )
 from ...store.gates.unblocking import record_changes
-from ...store.redrives import RedrivenJob
+from ...store.operations.redrives import RedrivenJob
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import tenant_scope

@@ -10,7 +10,7 @@ from django.db import transaction
 from ...conf import get_connection
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...store.breakers import BreakerChange, change_breaker, declare_breakers
+from ...store.gates.breakers import BreakerChange, change_breaker, declare_breakers
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_accept

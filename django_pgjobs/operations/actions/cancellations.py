@@ -34,20 +34,20 @@ from ...producer.gates.unblocking import cancel_superseded, lock_children
 from ...schema.gate_names import SUPERSEDED
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
-from ...store.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled
-from ...store.children import (
+from ...store.execute import JobId
+from ...store.gates.dependencies import find_contended
+from ...store.gates.hooks import declare_task_hooks, mark_skipped_hooks
+from ...store.keys.replacement import find_superseded
+from ...store.keys.unique_keys import find_next_runs, unlink_next_runs
+from ...store.operations.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled
+from ...store.shards.ids import find_known_ids
+from ...store.steps.children import (
     SKIPS_HOOKS,
     check_children,
     list_children,
     request_cancellation,
     schedule_sweeps,
 )
-from ...store.execute import JobId
-from ...store.gates.dependencies import find_contended
-from ...store.gates.hooks import declare_task_hooks, mark_skipped_hooks
-from ...store.keys import find_next_runs, unlink_next_runs
-from ...store.replacement import find_superseded
-from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..access.tenants import filter_by_tenants, tenant_scope

@@ -29,11 +29,11 @@ from ...models.internal import JobDependency
 from ...schema.job_data import ERASED_RESULT
 from ...schema.job_meta import KEPT_FILES
 from ...states import EndReason
-from ...store.administer import Cause
-from ...store.erasure import erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
 from ...store.gates.dependencies import hold_cancellations
 from ...store.gates.overrides import erase_overrides, may_override_keys
+from ...store.operations.administer import Cause
+from ...store.operations.erasure import erase_attempts, erase_jobs, erase_text
 from ...utils.terminal import note_progress
 from ..access.actors import Actor, require
 from ..access.audit import record

@@ -25,15 +25,15 @@ from ...producer.waking import wake_queues
 from ...schema.gate_names import SUPERSEDED
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
-from ...store.administer import cancel_jobs
 from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
-from ...store.finish import UnsuccessfulEnding, end_attempts
+from ...store.finish.finishing import UnsuccessfulEnding, end_attempts
 from ...store.gates.hooks import mark_skipped_hooks
-from ...store.hung_jobs import cancel_job_queries, end_sessions
-from ...store.keys import find_next_runs
+from ...store.keys.unique_keys import find_next_runs
 from ...store.monitoring.jobs import find_locker
-from ...store.redrives import redrive_jobs
+from ...store.operations.administer import cancel_jobs
+from ...store.operations.redrives import redrive_jobs
+from ...store.run.hung_jobs import cancel_job_queries, end_sessions
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import filter_by_tenants, tenant_scope
@@ -175,7 +175,7 @@ def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
         id=job.pk,
         fence_token=job.fence_token,
         outcome=Outcome.CANCELLED,
-        # This error class identifies a force stop. See find_force_stopped in store/finish.sql.
+        # This error class identifies a force stop. See the statement find_force_stopped.
         error_class=f"{LeaseLost.__module__}.{LeaseLost.__qualname__}",
         error_message=text,
         traceback=inspection.stack if inspection else None,

@@ -34,9 +34,9 @@ from ...store.gates.dependencies import (
     find_dependents,
     find_unmet,
 )
+from ...store.keys.restarts import HolderState, read_outgoing
 from ...store.maintenance.deleted_runs import list_deleted_fallbacks
-from ...store.redrives import check_redrives, find_expiring_jobs
-from ...store.restarts import HolderState, read_outgoing
+from ...store.operations.redrives import check_redrives, find_expiring_jobs
 from ..privacy.erased_tasks import task_outline
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves

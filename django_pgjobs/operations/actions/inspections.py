@@ -11,7 +11,7 @@ from ...exceptions import OperationError
 from ...handler.inspections import Inspection, read_inspection
 from ...models import ActiveJob
 from ...shards import on_shard
-from ...store.hung_jobs import request_inspection
+from ...store.run.hung_jobs import request_inspection
 from ..access.actors import Actor, require
 from ..all_shards import shard_of_row
 from .force_stops import find_running

@@ -26,8 +26,14 @@ from ...producer.waking import wake_queues
 from ...schema.gate_names import GROUP
 from ...shards import shard_for
 from ...states import JobStatus
-from ...store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs
 from ...store.execute import JobId
+from ...store.operations.administer import (
+    FoundForMove,
+    RenamedJob,
+    move_jobs,
+    rename_jobs,
+    reschedule_jobs,
+)
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_shards_of_jobs

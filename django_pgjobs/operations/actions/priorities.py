@@ -11,8 +11,8 @@ from ...conf import get_connection
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
 from ...models import ActiveJob
-from ...store.administer import AffectedJob, prioritize_jobs
 from ...store.execute import JobId
+from ...store.operations.administer import AffectedJob, prioritize_jobs
 from ...utils.parsing import plain
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs

@@ -12,9 +12,9 @@ from psycopg.errors import DeadlockDetected
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...producer.gates.unblocking import cancel_superseded
-from ...store.administer import AffectedJob
-from ...store.erasure import purge_jobs
 from ...store.execute import JobId
+from ...store.operations.administer import AffectedJob
+from ...store.operations.erasure import purge_jobs
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs

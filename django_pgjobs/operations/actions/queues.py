@@ -18,7 +18,7 @@ from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...models.job_names import JobPause
 from ...producer.waking import wake_queues
-from ...store.pauses import read_job_pauses, release_resumed_jobs
+from ...store.operations.pauses import read_job_pauses, release_resumed_jobs
 from ...utils.parsing import Duration, ParseError, parse_duration
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record

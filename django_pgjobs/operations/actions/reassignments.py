@@ -35,9 +35,9 @@ from ...schema.gate_names import DEBOUNCE, GROUP, KEY
 from ...schema.job_meta import KEY_GATE, SHARED_KEY
 from ...shards import shard_for
 from ...states import JobStatus
-from ...store.administer import FoundForMove
 from ...store.execute import JobId
-from ...store.reassignments import Reassignment, check_reassignments, reassign_jobs
+from ...store.operations.administer import FoundForMove
+from ...store.operations.reassignments import Reassignment, check_reassignments, reassign_jobs
 from ...store.shards.ids import list_held_tenants
 from ...utils.parsing.tenants import Tenant, plain_tenant
 from ..access.actors import Actor, require

@@ -32,7 +32,6 @@ from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
 from ...schema.gate_names import JOB
 from ...states import EndReason
-from ...store.administer import Cause, cancel_jobs, limit_lock_wait
 from ...store.execute import JobId
 from ...store.gates.admission import assign_positions, delete_positions
 from ...store.gates.dependencies import (
@@ -44,7 +43,8 @@ from ...store.gates.dependencies import (
     lock_fallbacks,
 )
 from ...store.gates.hooks import withdraw_hooks
-from ...store.redrives import RedrivenJob, redrive_jobs
+from ...store.operations.administer import Cause, cancel_jobs, limit_lock_wait
+from ...store.operations.redrives import RedrivenJob, redrive_jobs
 from ...utils.parsing import plain
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs

@@ -17,9 +17,9 @@ from ...models.steps import current_waits, is_waiting
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.options import EnqueueOptions, to_stored_time
 from ...producer.waking import wake_queues
-from ...store.administer import AffectedJob, RescheduledJob, reschedule_jobs
 from ...store.execute import JobId
-from ...store.steps import resume_jobs
+from ...store.operations.administer import AffectedJob, RescheduledJob, reschedule_jobs
+from ...store.steps.step_rows import resume_jobs
 from ...utils.parsing import Duration
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs

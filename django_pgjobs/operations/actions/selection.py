@@ -18,14 +18,14 @@ from django.db.models import QuerySet
 from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
 from ...shards import noting_outage, selected_shards
-from ...store.administer import (
+from ...store.execute import JobId
+from ...store.operations.administer import (
     AffectedJob,
     CancelledJob,
     FoundForMove,
     RescheduledJob,
     find_chosen_jobs,
 )
-from ...store.execute import JobId
 from ...utils.parsing import from_numpy
 from ..access.actors import Actor
 from ..access.tenants import tenant_scope

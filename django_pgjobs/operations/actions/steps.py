@@ -11,10 +11,10 @@ from ...exceptions import EnqueueError, OperationError
 from ...handler.steps.values import name_problem
 from ...producer.handles.messages import EncodedMessage, MessageKey, encode_message, write_message
 from ...shards import ask_for, on_shard_of
-from ...store.administer import find_chosen_jobs
 from ...store.execute import JobId
-from ...store.messages import find_dead_recipient, find_recipient
-from ...store.steps import rewind_steps
+from ...store.operations.administer import find_chosen_jobs
+from ...store.steps.messages import find_dead_recipient, find_recipient
+from ...store.steps.step_rows import rewind_steps
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import may_access_tenant

@@ -34,9 +34,9 @@ from ...conf import get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ...shards import on_shard, shard_of_tenant
-from ...store.administer import limit_lock_wait
 from ...store.maintenance.restores import advance_sequence
-from ...store.pauses import read_job_pauses
+from ...store.operations.administer import limit_lock_wait
+from ...store.operations.pauses import read_job_pauses
 from ...store.shards import moves
 from ...store.shards.ids import find_known_ids
 from ...utils.parsing import convert_durations

@@ -23,7 +23,7 @@ from ...models.internal import JobDependency
 from ...shards import ask_each, on_shard
 from ...states import SETTLE
 from ...store.execute import JobId
-from ...store.redrives import mark_offboarded
+from ...store.operations.redrives import mark_offboarded
 from ...utils.parsing.tenants import Tenant
 from ...utils.terminal import note_progress
 from ..access.actors import Actor, require

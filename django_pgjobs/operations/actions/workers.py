@@ -9,8 +9,8 @@ from django.db import transaction
 from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
-from ...store.administer import expire_leases
 from ...store.execute import JobId
+from ...store.operations.administer import expire_leases
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_accept

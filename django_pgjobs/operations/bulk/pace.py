@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Final
 
 from ...exceptions import OperationError
-from ...store.redrives import OutcomeCounts
+from ...store.operations.redrives import OutcomeCounts
 from ...utils.parsing import make_plain
 from ..actions.selection import BATCH
 

@@ -11,9 +11,9 @@ from typing import Any, Final, Self
 
 from ...conf import get_connection
 from ...shards import ask_each
-from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.server import read_with_timeout
+from ...store.operations.administer import count_unfinished_jobs
 from ..access.actors import Actor
 from ..access.tenants import tenant_scope
 from ..actions.forecasts import RUNNING, names_with_hooks

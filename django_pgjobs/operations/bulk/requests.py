@@ -20,7 +20,7 @@ from ...conf import get_connection
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard, selected_shards
-from ...store.administer import list_bulk_actions, read_last_id
+from ...store.operations.administer import list_bulk_actions, read_last_id
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..access.tenants import tenant_scope

@@ -18,8 +18,8 @@ from django.db.models.functions import Now
 
 from ...conf import get_connection
 from ...models import BulkAct
-from ...store.administer import FoundJobs
-from ...store.redrives import OutcomeCounts, count_redrive_outcomes
+from ...store.operations.administer import FoundJobs
+from ...store.operations.redrives import OutcomeCounts, count_redrive_outcomes
 from ..access.system_actors import SystemActor
 from ..actions.selection import BATCH
 from ..filters import UnsuccessfulFilter, may_have_more

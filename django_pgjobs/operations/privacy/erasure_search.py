@@ -56,7 +56,7 @@ from ...schema.job_meta import (
 from ...schema.mail_names import EMAIL_JOBS
 from ...states import SETTLE
 from ...store.connections.hidden_values import bound_on_server
-from ...store.output import search_output
+from ...store.finish.output import search_output
 from ..access.tenants import filter_by_tenants
 from .argument_search import ArgumentSearch
 from .blanks import is_blank, is_blank_tag

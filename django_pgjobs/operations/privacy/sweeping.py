@@ -17,7 +17,7 @@ from ...conf import get_shards
 from ...definitions.files import delete_files, list_files, select_own_files
 from ...exceptions import OperationError, StorageUnavailable
 from ...models import ActiveJob
-from ...store.erasure import list_payload_files
+from ...store.operations.erasure import list_payload_files
 from ...utils.terminal import note_progress
 from ..access.visibility import require_all_rows
 

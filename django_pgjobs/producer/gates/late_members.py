@@ -16,9 +16,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ... import signals
 from ...states import JobStatus
-from ...store.administer import cancel_jobs
 from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.cancelled_batches import Member
+from ...store.operations.administer import cancel_jobs
 from ..guards.privileges import may_unblock_jobs
 from .unblocking import cancel_superseded
 

@@ -14,9 +14,7 @@ from typing import Final
 from ... import signals
 from ...schema.gate_names import BATCH, GROUP, JOB, LIMIT, SCHEDULE, SUPERSEDED
 from ...states import SUPERSEDED_BY, EndReason, JobStatus
-from ...store.administer import CancelledJob, Cause, cancel_jobs
-from ...store.children import check_children
-from ...store.claim import SITE_SHARE
+from ...store.claim.claiming import SITE_SHARE
 from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.unblocking import (
     UnblockedLimit,
@@ -25,7 +23,9 @@ from ...store.gates.unblocking import (
     unblock_limits,
     unblock_stalled,
 )
-from ...store.replacement import hand_over_dependents, lock_duplicates
+from ...store.keys.replacement import hand_over_dependents, lock_duplicates
+from ...store.operations.administer import CancelledJob, Cause, cancel_jobs
+from ...store.steps.children import check_children
 from .dependents import unblock_dependents
 
 #: The most gates to check in one call.

@@ -8,13 +8,13 @@ from weakref import WeakKeyDictionary
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...store.gates.unblocking import may_unblock
-from ...store.roles import (
+from ...store.connections.roles import (
     databases_with_insert_functions,
     list_readable_meta,
     may_call_insert,
     may_read_results,
 )
+from ...store.gates.unblocking import may_unblock
 from .uncounted import run_uncounted
 
 #: The cached result of ``may_unblock_jobs`` for each connection.

@@ -10,7 +10,7 @@ from django.db import connections, transaction
 from psycopg.pq import TransactionStatus
 
 from ...conf import get_shards
-from ...store.roles import read_tenant_setting, set_tenant_setting
+from ...store.connections.roles import read_tenant_setting, set_tenant_setting
 
 
 def find_tenant_setting(alias: str) -> str | None:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ...schema.job_meta import DATA, TAGS, read_meta
 from ...store.enqueue import NewJob
 from ...store.execute import Executor
-from ...store.keys import StoredOptions, read_options
+from ...store.keys.unique_keys import StoredOptions, read_options
 from ..enqueue_requests import EnqueueRequest
 from ..options import EnqueueOptions, to_aware_utc
 

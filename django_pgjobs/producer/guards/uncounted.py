@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...store.failures import noting_failure
+from ...store.connections.failures import noting_failure
 
 T = TypeVar("T")
 

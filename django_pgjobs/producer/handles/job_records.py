@@ -14,7 +14,7 @@ from ...definitions.privacy.encryption import upcast_arguments
 from ...definitions.registry import registry
 from ...exceptions import UndecodablePayload
 from ...handler.uids import derive_uid, epoch_microseconds
-from ...store.failures import noting_failure
+from ...store.connections.failures import noting_failure
 from .polling import read_job
 
 if TYPE_CHECKING:

@@ -41,7 +41,7 @@ from ...handler.typed_results import is_typed
 from ...schema.job_meta import RESULT_ORDER, TENANT_KEY
 from ...shards import ask_for_many
 from ...states import FINAL, JobStatus
-from ...store.failures import noting_failure
+from ...store.connections.failures import noting_failure
 from ..guards.privileges import may_read_details, tables_with_readable_meta
 from ..web_requests import note_unfinished
 from .polling import read_job

@@ -20,8 +20,8 @@ from typing import Any, NamedTuple
 from ...conf import get_connection
 from ...handler.encryption import OUTPUT
 from ...states import FINAL, JobStatus
-from ...store.failures import noting_failure
-from ...store.output import StoredPiece, read_output
+from ...store.connections.failures import noting_failure
+from ...store.finish.output import StoredPiece, read_output
 
 
 @dataclass(frozen=True, slots=True)

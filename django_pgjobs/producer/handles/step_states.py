@@ -10,7 +10,7 @@ from ...adapters.pickles import unpickled_with_defaults
 from ...conf import get_connection
 from ...handler.steps.values import StepCipher
 from ...shards import on_shard_of
-from ...store.failures import noting_failure
+from ...store.connections.failures import noting_failure
 
 if TYPE_CHECKING:
     from ...models.steps import JobStep

@@ -18,8 +18,8 @@ from collections.abc import Sequence
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...store.doomed_holders import find_doomed, mark_forfeited
-from ...store.keys import give_up_keys
+from ...store.keys.doomed_holders import find_doomed, mark_forfeited
+from ...store.keys.unique_keys import give_up_keys
 from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows
 from .duplicate_search import DuplicatesByRequest
 from .duplicates import reusable

@@ -20,9 +20,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...handler.context import running_job
 from ...store.enqueue import NewJob, key_gate
 from ...store.execute import JobId
-from ...store.keys import Duplicate, find_duplicates
-from ...store.replacement import find_followers, find_started
-from ...store.restarts import HolderState, read_outgoing
+from ...store.keys.replacement import find_followers, find_started
+from ...store.keys.restarts import HolderState, read_outgoing
+from ...store.keys.unique_keys import Duplicate, find_duplicates
 from ..enqueue_requests import EnqueueRequest, at_position, job_rows
 from .duplicates import (
     BEHIND_STARTED_DUPLICATE,

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ...store.enqueue import NewJob
-from ...store.keys import Duplicate
+from ...store.keys.unique_keys import Duplicate
 
 # The values of ``Duplicate.state`` that the decisions depend on.
 

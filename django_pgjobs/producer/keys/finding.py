@@ -16,7 +16,7 @@ from ...exceptions import InvalidOption, InvalidPayload, JobNotFound
 from ...schema.job_meta import DATA, SCHEDULE
 from ...shards import ask_for
 from ...store.enqueue import NewJob
-from ...store.keys import find_by_key, find_dead_by_key
+from ...store.keys.unique_keys import find_by_key, find_dead_by_key
 from ..handles.enqueued import EnqueuedJob, get_job
 from ..options import EnqueueOptions, current_tenant
 from ..tenants import choose_tenant

@@ -14,7 +14,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...store.enqueue import NewJob, key_gate
 from ...store.execute import Executor
-from ...store.keys import find_holders
+from ...store.keys.unique_keys import find_holders
 from ..enqueue_requests import EnqueueRequest, at_position
 
 

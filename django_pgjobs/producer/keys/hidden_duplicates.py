@@ -19,7 +19,7 @@ from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...store.enqueue import NewJob
-from ...store.keys import list_marker_slots, probe_sharers
+from ...store.keys.unique_keys import list_marker_slots, probe_sharers
 from .key_order import ContendedKeyError, wait_for_keys, without_waiting
 
 

@@ -32,9 +32,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import LockNotAvailable
 
 from ...exceptions import EnqueueError
-from ...store.administer import limit_lock_wait
 from ...store.enqueue import NewJob, reserve_ids
 from ...store.execute import JobId, open_transaction
+from ...store.operations.administer import limit_lock_wait
 from ..enqueue_requests import EnqueueRequest, clear_results
 
 #: The most jobs in one INSERT, which bounds the statement's size.

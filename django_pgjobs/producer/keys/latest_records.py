@@ -17,7 +17,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...store.enqueue import NewJob, key_gate
 from ...store.execute import JobId
-from ...store.keys import Duplicate, keep_latest
+from ...store.keys.unique_keys import Duplicate, keep_latest
 from ..enqueue_requests import EnqueueRequest
 from .duplicates import not_started
 from .former_names import copies_under_former_names

@@ -41,7 +41,7 @@ from ...handler.timeouts import monotonic
 from ...schema.job_meta import PREVIOUS_RUN, RERUNS, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
-from ...store.keys import SelfEnqueuingJob, find_duplicates, match_keys, read_own_jobs
+from ...store.keys.unique_keys import SelfEnqueuingJob, find_duplicates, match_keys, read_own_jobs
 from ...utils.clock_lead import clock_lead
 from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_got_own_job

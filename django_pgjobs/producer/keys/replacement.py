@@ -44,8 +44,7 @@ from ...schema.gate_names import SUPERSEDED
 from ...shards import on_shard
 from ...store.enqueue import NewJob, enqueue_jobs, key_gate
 from ...store.execute import JobId
-from ...store.keys import Duplicate, find_duplicates
-from ...store.replacement import (
+from ...store.keys.replacement import (
     index_key,
     lock_duplicates,
     mark_superseded,
@@ -53,6 +52,7 @@ from ...store.replacement import (
     supersede_jobs,
     wait_for_duplicates,
 )
+from ...store.keys.unique_keys import Duplicate, find_duplicates
 from ..enqueue_requests import EnqueueRequest, job_rows
 from ..gates.after_commit import unblock_after_commit
 from ..handles.enqueued import EnqueuedJob, build_handle

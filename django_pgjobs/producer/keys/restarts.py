@@ -31,9 +31,9 @@ from ...store.enqueue import NewJob
 from ...store.execute import Executor, JobId
 from ...store.gates.batches import read_outsiders
 from ...store.gates.dependencies import Dependency
-from ...store.keys import give_up_keys
-from ...store.replacement import wait_for_duplicates
-from ...store.restarts import HolderState, read_outgoing, yield_key
+from ...store.keys.replacement import wait_for_duplicates
+from ...store.keys.restarts import HolderState, read_outgoing, yield_key
+from ...store.keys.unique_keys import give_up_keys
 from ..enqueue_requests import EnqueueRequest, clear_results
 from .key_order import ContendedKeyError
 from .next_runs import jobs_in_handler_call

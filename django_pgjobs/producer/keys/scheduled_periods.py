@@ -28,7 +28,7 @@ from ...handler.context import JobContext, claimed_meta
 from ...handler.submitted_calls import parent_job
 from ...schema.job_meta import SCHEDULE, SLOT, SOURCE_RUN
 from ...store.enqueue import NewJob
-from ...store.keys import key_policies
+from ...store.keys.unique_keys import key_policies
 
 #: The share by which equal periods may differ: a day can have 23 hours, and a month 28 days.
 _TOLERANCE: Final = 0.1

@@ -22,11 +22,9 @@ from ...conf import get_settings
 from ...exceptions import InvalidOption
 from ...handler.context import running_job
 from ...handler.steps.withdrawals import own_and_workflow_ids
-from ...store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
 from ...store.gates.dependencies import Dependency, find_unfinished_parents
-from ...store.keys import Duplicate, give_up_keys
-from ...store.replacement import (
+from ...store.keys.replacement import (
     find_cancelled,
     find_followers,
     find_successors,
@@ -34,6 +32,13 @@ from ...store.replacement import (
     list_parent_ids,
     lock_duplicates,
     wait_for_duplicates,
+)
+from ...store.keys.unique_keys import Duplicate, give_up_keys
+from ...store.steps.children import (
+    add_forwards,
+    check_children,
+    request_cancellation,
+    schedule_sweeps,
 )
 from ..gates.after_commit import unblock_after_commit
 from ..handles.enqueued import EnqueuedJob

@@ -28,7 +28,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
-from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
+from ...store.keys.unique_keys import KeyHolder, find_successes, keep_keys, take_keys
 from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
 from ..handles.enqueued import EnqueuedJob
 from ..inserting import insert_or_find, insert_successor, protect_returned_jobs

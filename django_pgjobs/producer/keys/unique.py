@@ -24,7 +24,7 @@ from ...exceptions import InvalidOption
 from ...handler.reruns import meta_with_requested_start
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
-from ...store.keys import lock_debounced, share_keys
+from ...store.keys.unique_keys import lock_debounced, share_keys
 from ..enqueue_requests import EnqueueRequest, at_position, job_rows, unresolved
 from ..guards.unapplied import warn_if_replace_ignored_options, warn_unapplied
 from ..inserting import insert_or_find, protect_returned_jobs, with_shared_key
@@ -285,7 +285,7 @@ def _enqueue_debounced(
 
     This never waits for another transaction. If the waiting job is locked, a second job is
     inserted, so there may be an extra run but never a missed one. The statement ``replace_jobs``
-    computes the new start time, in ``store/replacement.sql``.
+    computes the new start time, in ``store/keys/replacement.sql``.
 
     Needs an open transaction. The caller then assigns the jobs their positions in their groups.
     """

@@ -1,1 +1,1 @@
-"""Database connections: sessions, timeouts, pipelining and parameter binding."""
+"""Database connections: sessions, timeouts, pipelining, parameter binding, outages and roles."""

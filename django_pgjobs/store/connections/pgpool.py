@@ -12,7 +12,7 @@ from typing import Any, Final
 import psycopg
 
 from ..execute import protect_transaction
-from ..outages import outages_as_operational
+from .outages import outages_as_operational
 
 #: Follows the job's comment in the queries of a handler behind Pgpool-II. It tells a force stop,
 #: which may use a direct connection, not to terminate that session.

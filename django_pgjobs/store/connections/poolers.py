@@ -27,8 +27,8 @@ import psycopg
 
 from ...conf import get_settings, get_shards
 from ..execute import Executor, fetch_value
-from ..outages import outages_as_operational
 from .bounded import BoundedConnection
+from .outages import outages_as_operational
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -18,13 +18,13 @@ from psycopg.pq.abc import PGconn
 
 from ...adapters.psycopg import take_libpq
 from ...conf import PgJobsSettings, get_shards
-from ..environment import explain_environment_mismatch
-from ..origin import may_store_origin, store_origin
-from ..outages import LOST_STATE, is_transient, is_unavailable
+from ..copies.environment import explain_environment_mismatch
+from ..copies.origin import may_store_origin, store_origin
 from .backends import open_through_backend
 from .bounded import BoundedConnection
 from .inherited import track
 from .intervals import IntervalLoader
+from .outages import LOST_STATE, is_transient, is_unavailable
 from .poolers import PROBE_TIMEOUT, find_reset_session, has_own_session
 from .stateless import (
     ListeningConnection,

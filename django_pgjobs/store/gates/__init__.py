@@ -1,1 +1,1 @@
-"""Statements for gates: limits, groups, dependencies and batches."""
+"""Statements for gates: limits, groups, breakers, dependencies and batches."""

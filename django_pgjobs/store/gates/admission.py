@@ -31,7 +31,7 @@ from ..execute import (
     fetch_values,
     run_together,
 )
-from ..finish import UnsuccessfulEnding
+from ..finish.finishing import UnsuccessfulEnding
 from ..job_rows import RateLimitPayment
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.

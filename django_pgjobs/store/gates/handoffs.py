@@ -14,7 +14,7 @@ from typing import Any, Final
 import psycopg
 
 from ...schema.gate_names import GROUP, JOB, LIMIT
-from ..claim import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant_call, read_tenant_claim
+from ..claim.claiming import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant_call, read_tenant_claim
 from ..execute import Call, WorkerId, run_together
 from ..job_rows import RateLimitPayment
 from .admission import lock_gates_call, take_permits_call, take_turns_call

@@ -23,7 +23,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..claim import CROWD
+from ..claim.claiming import CROWD
 from ..connections.placeholders import bigints
 from ..execute import (
     Call,

@@ -19,8 +19,8 @@ from ..execute import (
     poll,
     run,
 )
-from ..expiry import mark_retries
-from ..finish import cancel_late_next_runs
+from ..finish.expiry import mark_retries
+from ..finish.finishing import cancel_late_next_runs
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The loader of SQL statements, and the fragments that they share.
 
-``store/keys.sql`` holds the statements of ``store/keys.py``, separated by two blank lines. Each
+``store/mail.sql`` holds the statements of ``store/mail.py``, separated by two blank lines. Each
 has a header of comment lines that gives its name and says what it promises.
 ``tests/lint/test_sql.py`` checks the form.
 """

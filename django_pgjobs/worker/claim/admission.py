@@ -16,7 +16,7 @@ from typing import Any, Final
 import psycopg
 
 from ...schema.gate_names import JOB, SUPERSEDED
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import JobId, WorkerId
 from ...store.gates.admission import Refusal, block_jobs
 from ..declarations import Declarations

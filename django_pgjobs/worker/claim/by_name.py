@@ -31,8 +31,8 @@ from random import Random
 from time import monotonic
 from typing import Final, NamedTuple
 
-from ...store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
-from ...store.claim import CROWD, ClaimedJob, mark_capped_jobs
+from ...store.claim.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
+from ...store.claim.claiming import CROWD, ClaimedJob, mark_capped_jobs
 from ..capacity import SPARE, PoolLoad
 from .context import ClaimContext
 from .poller import Poller

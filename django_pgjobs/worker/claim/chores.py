@@ -19,10 +19,10 @@ from ...conf import PgJobsSettings
 from ...definitions.pools import CHILD_POOLS
 from ...schema.gate_names import LIMIT
 from ...states import Outcome
-from ...store.claim import find_orphaned_claims
+from ...store.claim.claiming import find_orphaned_claims
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, WorkerId
-from ...store.finish import UnsuccessfulEnding, end_attempts
+from ...store.finish.finishing import UnsuccessfulEnding, end_attempts
 from ...store.gates.admission import find_exhausted
 from ..attempts import Attempt, AttemptsInFlight
 from ..capacity import Capacity

@@ -18,7 +18,7 @@ from ...definitions.registry import Registry
 from ...handler.chunk_splits import best_verdict, read_split
 from ...schema.job_meta import ACTIVE_ZONE, DATA, LANGUAGE, read_meta_entry
 from ...states import SUSPECT_AFTER
-from ...store.claim import ClaimedJob, check_samples, claim_chunk, mark_capped_jobs
+from ...store.claim.claiming import ClaimedJob, check_samples, claim_chunk, mark_capped_jobs
 from ...store.execute import Executor, JobId, WorkerId
 from ..attempts import Attempt
 

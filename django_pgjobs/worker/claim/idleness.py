@@ -23,7 +23,7 @@ from datetime import timedelta
 from time import monotonic
 from typing import Final
 
-from ...store.claim import list_queues, mark_idle, wake_idle_workers
+from ...store.claim.claiming import list_queues, mark_idle, wake_idle_workers
 from ...store.connections.poolers import must_poll, report_pooler
 from .by_name import ByNameClaimer
 from .context import ClaimContext

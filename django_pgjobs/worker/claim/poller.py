@@ -13,7 +13,7 @@ from math import inf
 from time import monotonic
 from typing import Final
 
-from ...store.claim import (
+from ...store.claim.claiming import (
     LimitedJobs,
     count_limited_jobs,
     find_work_left,

@@ -13,7 +13,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from math import ceil
 
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ..attempts import Attempt, count_slots
 from .context import ClaimContext
 

@@ -18,9 +18,9 @@ from typing import Final
 from ...definitions.registry import Registry
 from ...handler.errors import NEEDS_NEWER_CODE, was_refused
 from ...handler.free_retries import UNBUILT
-from ...store.finish import AttemptOutcome, UnsuccessfulEnding
+from ...store.claim.refused_jobs import RefusedJob, list_next_refused_jobs, stage_refused_jobs
+from ...store.finish.finishing import AttemptOutcome, UnsuccessfulEnding
 from ...store.monitoring.server import read_now
-from ...store.refused_jobs import RefusedJob, list_next_refused_jobs, stage_refused_jobs
 from ..attempts import Attempt
 from ..run.outcomes.failures import MAX_REQUEUE_DELAY, STORAGE_OUTAGE, refusal_delay
 from .poller import Poller

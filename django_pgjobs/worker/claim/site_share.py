@@ -13,8 +13,8 @@ from math import ceil
 from time import monotonic
 from typing import Final
 
-from ...store.by_name import NextJob, list_next_jobs
-from ...store.claim import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant
+from ...store.claim.by_name import NextJob, list_next_jobs
+from ...store.claim.claiming import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant
 from ..attempts import count_slots
 from .context import ClaimContext
 from .queue_order import EMPTY_FOR

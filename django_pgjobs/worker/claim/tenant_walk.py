@@ -1,7 +1,7 @@
 """Fair queuing: claim jobs tenant by tenant, with each claim continuing where the last stopped.
 
 A queue's tenants form a ring, ordered by ID. One claim *walks* a bounded part of the ring, and a
-*round* is as many walks as it takes to pass every tenant. store/claim_jobs.sql computes the
+*round* is as many walks as it takes to pass every tenant. store/claim/claim_jobs.sql computes the
 shares but is stateless, so this module keeps the position and the rounding offset between claims.
 
 If only one tenant has jobs, as on a site without tenants, a cheaper statement claims them: see
@@ -27,7 +27,7 @@ from math import inf
 from random import Random
 from typing import Any, Final
 
-from ...store.claim import (
+from ...store.claim.claiming import (
     Claim,
     ClaimedJob,
     claim_jobs,

@@ -31,9 +31,11 @@ from ...definitions.registry import registry as default_registry
 from ...handler.errors import as_ascii
 from ...states import JobStatus
 from ...store.connections.lending import lending
+from ...store.connections.outage_log import describe
+from ...store.connections.outages import is_transient
 from ...store.connections.sessions import Session
 from ...store.execute import JobId, WorkerId, run
-from ...store.finish import (
+from ...store.finish.finishing import (
     AttemptOutcome,
     EndedJob,
     RecordedSuccess,
@@ -43,8 +45,6 @@ from ...store.finish import (
     end_attempts,
     find_row_locked_jobs,
 )
-from ...store.outage_log import describe
-from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight, Submission
 from ..outages import PoisonRowDetector
 from ..service_thread import ServiceThread

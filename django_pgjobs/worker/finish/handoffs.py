@@ -21,7 +21,7 @@ import psycopg
 
 from ...producer.gates.dependents import mark_parents
 from ...producer.gates.unblocking import unblock_paused_tenants
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.connections.bounded import BoundedConnection
 from ...store.execute import Call, run
 from ...store.gates.handoffs import Handoff, hand_off

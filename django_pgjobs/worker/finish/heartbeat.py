@@ -26,7 +26,7 @@ from ...handler.inspections import encode_inspection
 from ...states import JobStatus, Outcome
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, JobId, WorkerId
-from ...store.finish import (
+from ...store.finish.finishing import (
     EndedJob,
     LeaseState,
     check_leases,
@@ -35,8 +35,8 @@ from ...store.finish import (
     report_progress,
     resolve_attempts,
 )
-from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
+from ...store.run.hung_jobs import report_inspection
 from ..attempts import Attempt, AttemptsInFlight, Phase, format_jobs
 from ..listener import Listener
 from ..run.outcomes.reporting import errors_logged, log_in_thread, mark_lease_lost

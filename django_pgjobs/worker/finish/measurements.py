@@ -16,7 +16,7 @@ import psycopg
 
 from ...conf.releases import release_or_checksum
 from ...states import JobStatus, Outcome
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.monitoring.statistics import (
     BOUNDS,
     CLAIM,

@@ -39,7 +39,10 @@ from ...definitions.registry import Registry
 from ...schema.faults import OWN_FAULTS
 from ...schema.gate_names import BREAKER
 from ...states import Outcome
-from ...store.breakers import (
+from ...store.claim.claiming import ClaimedJob
+from ...store.execute import JobId, WorkerId
+from ...store.finish.finishing import AttemptOutcome, UnsuccessfulEnding
+from ...store.gates.breakers import (
     Outcomes,
     change_breaker,
     count_outcomes,
@@ -48,9 +51,6 @@ from ...store.breakers import (
     update_streaks,
     watch_breakers,
 )
-from ...store.claim import ClaimedJob
-from ...store.execute import JobId, WorkerId
-from ...store.finish import AttemptOutcome, UnsuccessfulEnding
 
 logger = logging.getLogger("django_pgjobs.worker")
 

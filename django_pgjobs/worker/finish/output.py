@@ -27,11 +27,11 @@ from psycopg.errors import InsufficientPrivilege, UndefinedTable, Untranslatable
 from ...handler.encryption import OUTPUT
 from ...handler.errors import as_ascii, escaped
 from ...handler.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
+from ...store.connections.outage_log import describe
+from ...store.connections.outages import is_transient
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
-from ...store.outage_log import describe
-from ...store.outages import is_transient
-from ...store.output import NewPiece, append_output, discard_output, resume_output
+from ...store.finish.output import NewPiece, append_output, discard_output, resume_output
 from ..outages import PoisonRowDetector
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -27,7 +27,7 @@ from typing import Final
 
 from ...definitions.files import FILE_MARK
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, EndedJob, Success, UnsuccessfulEnding
+from ...store.finish.finishing import AttemptOutcome, EndedJob, Success, UnsuccessfulEnding
 from ..attempts import Attempt, build_context
 from ..run.connections.cleanup import close_connections
 from ..run.outcomes.reporting import is_dead_from_interruption, log, report

@@ -36,9 +36,9 @@ from ...handler.context import (
 )
 from ...handler.output import FLUSH_WITHIN, Output, Section
 from ...handler.timeouts import uninterruptible
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import WorkerId, read_statements
-from ...store.finish import EndedJob
+from ...store.finish.finishing import EndedJob
 from ...utils.decimals import note_decimal_context
 from ...utils.terminal import log_to_stderr
 from ..attempts import Attempt, build_context

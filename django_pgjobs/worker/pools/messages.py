@@ -20,8 +20,8 @@ from typing import Any, Final, get_args
 
 from ...schema.faults import Fault
 from ...states import Outcome
-from ...store.claim import ClaimedJob
-from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
+from ...store.claim.claiming import ClaimedJob
+from ...store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ...store.job_rows import UrlBreaker
 from ..run.stacks import Snapshot
 

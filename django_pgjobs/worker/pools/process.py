@@ -23,9 +23,9 @@ from time import monotonic, sleep
 from typing import Any, Final
 
 from ...handler.context import JobContext
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob
+from ...store.finish.finishing import EndedJob
 from ..forks import close_in_forks
 from ..launch import start_process
 from ..monkey_patches import has_green_threads

@@ -34,7 +34,7 @@ from ...handler.output import Section
 from ...handler.queued_mail import forget_mail
 from ...states import FAILURES
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
+from ...store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ..attempts import Attempt, Phase
 from ..extensions import installed
 from ..run.outcomes.end_attempt import decide

@@ -13,7 +13,7 @@ from ...definitions.hook_arguments import upcast_for_hook
 from ...definitions.privacy.encryption import read_arguments
 from ...definitions.schedules.slots import read_scheduled_slot
 from ...schema.job_meta import SAFE_TEXT, read_meta_entry
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 
 
 def read_current(

@@ -30,8 +30,8 @@ from ...handler.transactions import HandlerTransaction
 from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob, RecordedSuccess, Success
-from ...store.handlers import (
+from ...store.finish.finishing import EndedJob, RecordedSuccess, Success
+from ...store.run.handlers import (
     SuccessRecorder,
     begin_record,
     hold_job,

@@ -14,7 +14,7 @@ from django.db import Error, connections
 
 from ...exceptions import JobInterrupted
 from ...handler.persistence import retry_write
-from ...store.finish import start_attempts
+from ...store.finish.finishing import start_attempts
 from ..attempts import Attempt, Phase
 
 #: Seconds to wait before each try to record a start. The heartbeat may briefly lock the job's row.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ...definitions.gates.key_arguments import gate_arguments
 from ...schema.gate_names import BREAKER
-from ...store.breakers import check_breakers
+from ...store.gates.breakers import check_breakers
 from .interface import FinishContext, PendingClaim, PendingEnding, RecordedAttempt
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ...producer.gates.unblocking import cancel_late_children
 from ...schema.job_meta import WORKFLOWS, read_meta_entry
-from ...store.children import check_children
+from ...store.steps.children import check_children
 from .interface import PendingClaim
 
 

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.unblocking import record_changes
-from ...store.keys import OutdatedDebouncedJob, keep_debounced, lock_outdated
-from ...store.replacement import replace_jobs
+from ...store.keys.replacement import replace_jobs
+from ...store.keys.unique_keys import OutdatedDebouncedJob, keep_debounced, lock_outdated
 from .interface import PendingClaim
 
 

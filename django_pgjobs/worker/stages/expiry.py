@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ... import signals
-from ...store.expiry import expire_retries, find_late_retries
+from ...store.finish.expiry import expire_retries, find_late_retries
 from .interface import PendingClaim
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from ...producer.gates.dependents import mark_parents
 from ...schema.gate_names import JOB
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.gates.hooks import find_awaited_hooks
 from .interface import PendingClaim
 

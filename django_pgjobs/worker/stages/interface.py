@@ -17,9 +17,9 @@ from django.utils.module_loading import import_string
 from ...definitions.integrations import stages_path
 from ...definitions.registry import Registry
 from ...states import JobStatus
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import Executor, JobId, WorkerId
-from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
+from ...store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ...store.gates.admission import Refusal
 from ..attempts import Attempt
 from ..declarations import Declarations

@@ -19,7 +19,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.gates.key_arguments import gate_arguments
 from ...schema.gate_names import GROUP, SUPERSEDED, schedule_gate
 from ...schema.job_meta import EXCLUSIVE, read_meta_entry
-from ...store.claim import ClaimedJob
+from ...store.claim.claiming import ClaimedJob
 from ...store.execute import JobId
 from ...store.gates.admission import (
     GATE_LOCK_TIMEOUT,

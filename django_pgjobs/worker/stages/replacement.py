@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ...schema.gate_names import SUPERSEDED
 from ...schema.job_meta import KEY_GATE, read_meta_entry
-from ...store.replacement import find_superseded
+from ...store.keys.replacement import find_superseded
 from .interface import PendingClaim
 
 

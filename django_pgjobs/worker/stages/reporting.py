@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ...states import Outcome
-from ...store.finish import UnsuccessfulEnding
+from ...store.finish.finishing import UnsuccessfulEnding
 from ...store.monitoring.statistics import SUSPENDED
 from ..attempts import Attempt
 from ..finish.success_lines import find_success_limit

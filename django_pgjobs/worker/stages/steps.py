@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ...store.claim import ClaimedJob
-from ...store.steps import find_jobs_with_steps
+from ...store.claim.claiming import ClaimedJob
+from ...store.steps.step_rows import find_jobs_with_steps
 from .interface import PendingClaim
 
 

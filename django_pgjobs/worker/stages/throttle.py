@@ -8,7 +8,7 @@ its key then keeps duplicates out.
 from __future__ import annotations
 
 from ...schema.job_meta import PREDECESSOR, SCHEDULE, read_meta_entry
-from ...store.restarts import begin_periods
+from ...store.keys.restarts import begin_periods
 from .interface import PendingClaim
 
 

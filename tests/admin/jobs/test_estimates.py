@@ -10,7 +10,7 @@ from django.db import connection
 from django.db.models import F
 
 from django_pgjobs.models import ActiveJob, JobAttempt
-from django_pgjobs.store.finish import report_progress
+from django_pgjobs.store.finish.finishing import report_progress
 from tests import factories
 from tests.admin.conftest import url
 

@@ -14,7 +14,7 @@ from django_pgjobs.handler.errors import NEEDS_NEWER_CODE
 from django_pgjobs.handler.inspections import encode_inspection
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.hung_jobs import report_inspection
+from django_pgjobs.store.run.hung_jobs import report_inspection
 from tests import factories
 from tests.admin.conftest import url
 

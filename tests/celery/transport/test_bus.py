@@ -13,7 +13,7 @@ from django_pgjobs.celery.broker import bus
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models.celery import CeleryBusMessage
-from django_pgjobs.store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
+from django_pgjobs.store.celery.bus import CHANNEL, BusMessage, read_bus, write_bus
 from tests.celery.transport.roles import acting_as
 from tests.fixtures.workers import PATIENCE, wait_until
 

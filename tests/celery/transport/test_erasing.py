@@ -24,7 +24,7 @@ from django_pgjobs.operations.actions.cancellations import cancel_with_cause
 from django_pgjobs.operations.privacy.erased_tasks import task_outline
 from django_pgjobs.operations.privacy.erasure_search import Search
 from django_pgjobs.states import EndReason
-from django_pgjobs.store.administer import Cause
+from django_pgjobs.store.operations.administer import Cause
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.admin.conftest import url

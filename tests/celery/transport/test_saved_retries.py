@@ -11,7 +11,7 @@ from django.db import transaction
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.celery_tasks import save_retry, withdraw_retry
+from django_pgjobs.store.celery.tasks import save_retry, withdraw_retry
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.store import calls

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.definitions.gates.breakers import due_change
-from django_pgjobs.store.breakers import BreakerState
+from django_pgjobs.store.gates.breakers import BreakerState
 
 MINUTE = timedelta(minutes=1)
 

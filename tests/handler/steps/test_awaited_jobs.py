@@ -9,7 +9,7 @@ from django.db import connections
 
 from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.exceptions import StepError
-from django_pgjobs.store.replacement import supersede_jobs
+from django_pgjobs.store.keys.replacement import supersede_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 

@@ -6,7 +6,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs import JobContext
-from django_pgjobs.store.messages import insert_message
+from django_pgjobs.store.steps.messages import insert_message
 from django_pgjobs.testing import advance, run_jobs
 
 

@@ -20,7 +20,8 @@ from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.monitoring.jobs.repairs import describe_retry
 from django_pgjobs.operations.actions.step_forecasts import STOPS_AT_CANCELLED, notes_on_steps
-from django_pgjobs.store import step_marks, steps
+from django_pgjobs.store.steps import step_marks
+from django_pgjobs.store.steps import step_rows as steps
 from django_pgjobs.testing import run_jobs
 from tests.factories import running_job
 from tests.store import rows

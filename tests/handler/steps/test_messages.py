@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs import JobContext, Message, operations
 from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.messages import insert_message
+from django_pgjobs.store.steps.messages import insert_message
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 

@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from django_pgjobs.store.messages import find_recipient, insert_message
-from django_pgjobs.store.steps import resume_jobs
+from django_pgjobs.store.steps.messages import find_recipient, insert_message
+from django_pgjobs.store.steps.step_rows import resume_jobs
 from tests.fixtures.workers import running_processes, wait_until
 from tests.own_server import insert_job
 from tests.security.roles import granted, limit_to_tenants, site

@@ -15,8 +15,8 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.outcomes import Cancel
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.messages import insert_message
-from django_pgjobs.store.steps import Step, begin_wait, save_step
+from django_pgjobs.store.steps.messages import insert_message
+from django_pgjobs.store.steps.step_rows import Step, begin_wait, save_step
 from django_pgjobs.testing import advance
 from tests.app.jobs import noop
 from tests.fixtures.workers import wait_until

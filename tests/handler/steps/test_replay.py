@@ -292,7 +292,7 @@ def test_messages_are_received_once_and_in_order(declare, settings, encrypts):
 
 
 def test_unread_messages_are_limited(declare, monkeypatch):
-    monkeypatch.setattr("django_pgjobs.store.messages.MAX_UNREAD", 1)
+    monkeypatch.setattr("django_pgjobs.store.steps.messages.MAX_UNREAD", 1)
 
     @declare
     def handler(context: JobContext) -> None:

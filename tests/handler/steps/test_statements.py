@@ -12,7 +12,8 @@ from django.db import connection
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import cursors, messages, steps
+from django_pgjobs.store.run import cursors
+from django_pgjobs.store.steps import messages, step_rows
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import calls, rows
@@ -22,18 +23,18 @@ pytestmark = pytest.mark.django_db
 
 
 def receive(job, name="a", **fields):
-    step = steps.Step(name, "receive", 1, **fields)
-    return steps.begin_wait(connection, job.id, job.fence_token, step, None, is_watched=False)
+    step = step_rows.Step(name, "receive", 1, **fields)
+    return step_rows.begin_wait(connection, job.id, job.fence_token, step, None, is_watched=False)
 
 
 def save(job, name="a", kind="step", **fields):
-    step = steps.Step(name, kind, 1, **fields)
-    return steps.save_step(connection, job.id, job.fence_token, step, HOUR)
+    step = step_rows.Step(name, kind, 1, **fields)
+    return step_rows.save_step(connection, job.id, job.fence_token, step, HOUR)
 
 
 def read_awaited(kind, awaited_id, max_bytes=1000):
-    step = steps.Step("a", kind, 1, awaited_id)
-    return steps.read_awaited(
+    step = step_rows.Step("a", kind, 1, awaited_id)
+    return step_rows.read_awaited(
         connection, step, max_bytes=max_bytes, large_bytes=1000, room_for_large=max_bytes
     )
 
@@ -48,7 +49,7 @@ def test_a_job_reads_only_its_own_steps_in_order():
     rows.add_step(2, "c")
     rows.add_step(1, "first", position=3, finished_at=PAST)
 
-    assert [step.name for step in steps.read_steps(connection, 1)] == ["first", "a", "b"]
+    assert [step.name for step in step_rows.read_steps(connection, 1)] == ["first", "a", "b"]
 
 
 def test_a_checkpoint_follows_the_last_step_of_its_own_job():
@@ -69,7 +70,7 @@ class TestRecording:
         save(job, "step")
         receive(job, "wait")
         messages.insert_message(connection, job.id, "sent", "1")
-        steps.close_message(connection, job.id, job.fence_token, "closed")
+        step_rows.close_message(connection, job.id, job.fence_token, "closed")
 
         assert select("tenant_id, claim", "pgjobs_steps") == [(7, 4)] * 2
         assert select("finished_at - started_at", "pgjobs_steps") == [HOUR, None]
@@ -105,10 +106,10 @@ class TestRecording:
         assert select("deadline, timed_out, is_watched", "pgjobs_steps") == [(PAST, True, False)]
 
     def test_a_later_attempt_reopens_a_wait(self):
-        job, wait = running_job(claims=2), steps.Step("a", "job", 1, awaited_id=3, message="2")
+        job, wait = running_job(claims=2), step_rows.Step("a", "job", 1, awaited_id=3, message="2")
         rows.add_step(job.id, kind="job", awaited_id=2, message="1", finished_at=PAST)
 
-        steps.begin_wait(connection, job.id, job.fence_token, wait, HOUR, is_watched=True)
+        step_rows.begin_wait(connection, job.id, job.fence_token, wait, HOUR, is_watched=True)
 
         step = JobStep.objects.get()
         assert (step.claim, step.awaited_id, step.is_watched) == (2, 3, True)
@@ -127,12 +128,12 @@ class TestRecording:
 
     @pytest.mark.parametrize("field", ["result", "error"])
     def test_the_size_of_a_step_is_in_bytes(self, field):
-        assert steps.Step("a", "step", 1, **{field: "€"}).size == 3
+        assert step_rows.Step("a", "step", 1, **{field: "€"}).size == 3
 
 
 class TestAwaiting:
     def test_a_wait_keeps_the_given_id_across_several_successors(self):
-        step = steps.Step("a", "job", 1, awaited_id=1)
+        step = step_rows.Step("a", "job", 1, awaited_id=1)
 
         step.follow(2)
         step.follow(3)
@@ -143,9 +144,9 @@ class TestAwaiting:
         batch = rows.add_batch()
         member, _ = pending_job(batch_id=batch), pending_job(batch_id=batch, group_key="a")
         waiters = member, pending_job(group_key="a"), pending_job(group_key="b"), pending_job()
-        step = steps.Step("a", "batch", 1, awaited_id=batch)
+        step = step_rows.Step("a", "batch", 1, awaited_id=batch)
 
-        found = [steps.check_awaited(connection, job.id, step) for job in waiters]
+        found = [step_rows.check_awaited(connection, job.id, step) for job in waiters]
 
         assert [one.is_circular for one in found] == [True, True, False, False]
 
@@ -164,8 +165,8 @@ class TestAwaiting:
         ]
 
     def test_an_empty_batch_is_over_and_an_unfinished_job_is_not_lost(self):
-        assert read_awaited("batch", rows.add_batch()) == steps.AwaitedState(outcomes="[]")
-        assert read_awaited("job", pending_job().id) == steps.AwaitedState()
+        assert read_awaited("batch", rows.add_batch()) == step_rows.AwaitedState(outcomes="[]")
+        assert read_awaited("job", pending_job().id) == step_rows.AwaitedState()
         assert not read_awaited("batch", OTHER).is_known
 
     def test_a_deleted_job_or_unknown_successor_is_lost_but_an_erased_job_is_not(self):
@@ -262,13 +263,15 @@ class TestReceiving:
         assert receive(job).unread_for is None
 
     def test_the_age_is_that_of_the_newest_message_and_a_sleep_ignores_messages(self):
-        job, sleep = running_job(), steps.Step("nap", "sleep", 1)
+        job, sleep = running_job(), step_rows.Step("nap", "sleep", 1)
         rows.add_message(job.id, "nap")
         rows.add_message(job.id, "newest", sent_at=factories.server_now())
 
-        wait = steps.begin_wait(connection, job.id, job.fence_token, sleep, PAST, is_watched=False)
+        wait = step_rows.begin_wait(
+            connection, job.id, job.fence_token, sleep, PAST, is_watched=False
+        )
 
-        assert wait == steps.Wait(ANY, None, None, PAST, None)
+        assert wait == step_rows.Wait(ANY, None, None, PAST, None)
         assert wait.time_left < timedelta(0)
         assert select("is_new", "pgjobs_messages") == [True, True]
         assert receive(job).unread_for < HOUR
@@ -307,7 +310,7 @@ class TestReviews:
         rows.add_message(job.id)
         rows.add_message(OTHER)
 
-        steps.review_messages(connection, limit=10)
+        step_rows.review_messages(connection, limit=10)
 
         assert select("job_id", "pgjobs_messages") == [job.id]
 
@@ -318,7 +321,7 @@ class TestReviews:
             rows.add_message(job.id, "b")
         rows.add_step(jobs[2].id, "b", finished_at=PAST)
 
-        steps.review_messages(connection, limit=10)
+        step_rows.review_messages(connection, limit=10)
 
         assert select("id", "jobs_active", "scheduled_at < now()") == [jobs[0].id]
 
@@ -326,7 +329,7 @@ class TestReviews:
         for job_id in range(1, 5):
             rows.add_step(job_id, kind="job", awaited_id=OTHER, is_watched=True)
 
-        page = steps.review_waits(connection, after=1, limit=2)
+        page = step_rows.review_waits(connection, after=1, limit=2)
 
         assert [wait.job_id for wait in page] == [2, 3]
         assert select("job_id", "pgjobs_steps", "is_watched") == [1, 4]
@@ -339,11 +342,11 @@ class TestReviews:
         for job in (waiting, running, pending):
             rows.add_message(job.id, "second", topic="a")
 
-        steps.review_messages(connection, limit=10)
+        step_rows.review_messages(connection, limit=10)
 
         assert select("job_id", "pgjobs_messages", "is_new") == [waiting.id, running.id]
-        assert steps.review_messages(connection, limit=10) == [
-            steps.ReviewedWait(waiting.id, "a", True)
+        assert step_rows.review_messages(connection, limit=10) == [
+            step_rows.ReviewedWait(waiting.id, "a", True)
         ]
 
     def test_the_oldest_unexpected_message_hastens_its_job_and_none_delays_it(self):
@@ -353,7 +356,7 @@ class TestReviews:
             rows.add_message(job.id, "b", sent_at=sent_at)
             rows.add_message(job.id, "c", sent_at=sent_at + HOUR)
 
-        steps.review_messages(connection, limit=10)
+        step_rows.review_messages(connection, limit=10)
 
         assert select("scheduled_at", "jobs_active") == [PAST + timedelta(seconds=10), FUTURE]
 
@@ -362,9 +365,9 @@ class TestReviews:
         rows.add_step(job.id, "current", **wait)
         rows.add_step(job.id, "outdated", claim=0, **wait)
 
-        steps.review_waits(connection, after=0, limit=10)
+        step_rows.review_waits(connection, after=0, limit=10)
 
-        assert [one.name for one in steps.review_waits(connection, after=0, limit=10)] == [
+        assert [one.name for one in step_rows.review_waits(connection, after=0, limit=10)] == [
             "current"
         ]
 
@@ -380,7 +383,7 @@ class TestReviews:
         for job, fields in zip(jobs, waits, strict=True):
             rows.add_step(job.id, **fields)
 
-        steps.resume_jobs(connection, [(job.id, "a") for job in jobs])
+        step_rows.resume_jobs(connection, [(job.id, "a") for job in jobs])
 
         assert rows.pending_ids() == rows.ids(jobs[:2])
 
@@ -392,7 +395,7 @@ class TestRewinding:
             rows.add_message(job_id)
             rows.insert("job_cursors", job_id=job_id, fence_token=1, cursor="1", after_step=1)
 
-        steps.rewind_steps(connection, 1, "a")
+        step_rows.rewind_steps(connection, 1, "a")
 
         assert select("job_id", "pgjobs_steps") == select("job_id", "pgjobs_messages") == [2]
         assert select("job_id", "job_cursors", "cursor IS NOT NULL") == [2]
@@ -405,7 +408,7 @@ class TestRewinding:
                 "job_cursors", job_id=job_id, fence_token=1, cursor="1", after_step=after_step
             )
 
-            assert sorted(steps.rewind_steps(connection, job_id, "b")) == ["b", "c"]
+            assert sorted(step_rows.rewind_steps(connection, job_id, "b")) == ["b", "c"]
 
         assert select("job_id", "job_cursors", "cursor IS NOT NULL") == [1]
 
@@ -419,7 +422,7 @@ class TestRewinding:
         for name in "abcd":
             rows.add_message(1, name)
 
-        steps.rewind_steps(connection, 1, "a")
+        step_rows.rewind_steps(connection, 1, "a")
 
         assert select("name", "pgjobs_messages") == ["b", "c"]
 
@@ -455,6 +458,6 @@ def test_only_the_steps_of_a_dropped_partition_are_deleted():
     for job in (before, within, after):
         rows.add_step(job.id)
 
-    steps.delete_steps(connection, starts_at=PAST, ends_at=PAST + HOUR)
+    step_rows.delete_steps(connection, starts_at=PAST, ends_at=PAST + HOUR)
 
     assert select("job_id", "pgjobs_steps") == [before.id, after.id]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.maintenance.epochs import read_epochs
 from tests.maintenance.held_vacuum import CLAIM, forgotten, pages
 from tests.worker.claims import claimer, fill, finish

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.maintenance.epochs import read_epochs, set_waiting_floor
 from tests import factories
 from tests.fixtures.workers import wait_until

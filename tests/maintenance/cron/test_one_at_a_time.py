@@ -13,9 +13,9 @@ from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.models import Limit as LimitRow
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import reschedule_jobs
-from django_pgjobs.store.claim import count_limited_jobs
-from django_pgjobs.store.redrives import redrive_jobs
+from django_pgjobs.store.claim.claiming import count_limited_jobs
+from django_pgjobs.store.operations.administer import reschedule_jobs
+from django_pgjobs.store.operations.redrives import redrive_jobs
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.unblocker import StrayFinder
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, hourly

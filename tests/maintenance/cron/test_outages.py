@@ -13,7 +13,7 @@ from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import reschedule_jobs
+from django_pgjobs.store.operations.administer import reschedule_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, MINUTE, hourly
 from tests.store.calls import claim_jobs, complete, end

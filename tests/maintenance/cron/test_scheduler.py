@@ -10,9 +10,9 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.cron.scheduler import Scheduler, SlotPruner
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.monitoring.stuck import list_skipped_schedules
+from django_pgjobs.store.operations.administer import cancel_jobs
 from tests import factories
 from tests.invariants import check_invariants
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, MINUTE, SECOND, hourly, slots

@@ -13,7 +13,8 @@ from django_pgjobs.models import ActiveJob, Breaker, CompletedJob, JobAttempt
 from django_pgjobs.operations import actions
 from django_pgjobs.operations.filters import UnfinishedFilter
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.breakers import (
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.gates.breakers import (
     BreakerChange,
     DeclaredBreaker,
     Outcomes,
@@ -21,7 +22,6 @@ from django_pgjobs.store.breakers import (
     count_outcomes,
     declare_breakers,
 )
-from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from tests import factories
 from tests.invariants import check_invariants

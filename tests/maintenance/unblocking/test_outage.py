@@ -12,8 +12,13 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
+from django_pgjobs.store.claim.claiming import stage_jobs
+from django_pgjobs.store.finish.finishing import (
+    Success,
+    UnsuccessfulEnding,
+    complete_jobs,
+    end_attempts,
+)
 from django_pgjobs.worker.finish import outcome_counter as outcome_counter_module
 from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories

@@ -21,9 +21,9 @@ from django_pgjobs.monitoring.alerts.ledger import Delivery
 from django_pgjobs.monitoring.alerts.senders import Sender
 from django_pgjobs.monitoring.alerts.watcher import Watcher, create_watchers
 from django_pgjobs.monitoring.status.health import read_health_data
-from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership
+from django_pgjobs.store.monitoring.alerts import save_alerts, take_alerts
 from tests import factories
 from tests.fixtures.workers import wait_until
 from tests.monitoring.alerts.watching import received

@@ -9,8 +9,8 @@ from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.monitoring.alerts.ledger import Ledger
 from django_pgjobs.monitoring.alerts.watcher import Watcher
 from django_pgjobs.monitoring.status import health, lateness
-from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.maintenance.upkeep import take_leadership
+from django_pgjobs.store.monitoring.alerts import save_alerts, take_alerts
 from tests import factories
 from tests.monitoring.alerts.watching import alerts_within
 from tests.monitoring.backlogs import SECOND, ago, blocked, failing, lose_worker, set_up_site

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs import JobContext, job
 from django_pgjobs.handler.cursors import store_cursor
-from django_pgjobs.store.finish import report_progress
+from django_pgjobs.store.finish.finishing import report_progress
 from tests import factories
 from tests.monitoring.backlogs import (
     add_step,

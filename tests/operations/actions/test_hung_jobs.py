@@ -16,9 +16,9 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.handler.inspections import encode_inspection, read_inspection
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.operations.actions.inspections import start_inspection
-from django_pgjobs.store.finish import find_force_stopped
-from django_pgjobs.store.hung_jobs import report_inspection
+from django_pgjobs.store.finish.finishing import find_force_stopped
 from django_pgjobs.store.monitoring.jobs import job_query_comment
+from django_pgjobs.store.run.hung_jobs import report_inspection
 from tests import factories
 from tests.factories import WORKER
 from tests.fixtures.database import url_of

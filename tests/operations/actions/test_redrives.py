@@ -16,9 +16,9 @@ from django_pgjobs.handler.results import load_parents
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.operations.actions import iter_redrives, redrives
-from django_pgjobs.store.administer import keep_cancelled
 from django_pgjobs.store.gates.dependencies import find_busy_fallbacks
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
+from django_pgjobs.store.operations.administer import keep_cancelled
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop

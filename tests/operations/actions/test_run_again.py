@@ -14,7 +14,7 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import dependents, filters
 from django_pgjobs.operations.filters import ChosenJobs
-from django_pgjobs.store.finish import find_force_stopped
+from django_pgjobs.store.finish.finishing import find_force_stopped
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from tests import factories
 from tests.app.jobs import noop

@@ -20,8 +20,8 @@ from django_pgjobs.operations.bulk import Pace, pace, requests, work
 from django_pgjobs.operations.bulk.pace import Batch, next_batch
 from django_pgjobs.operations.filters import ChosenJobs, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.administer import list_bulk_actions
-from django_pgjobs.store.redrives import OutcomeCounts, count_redrive_outcomes
+from django_pgjobs.store.operations.administer import list_bulk_actions
+from django_pgjobs.store.operations.redrives import OutcomeCounts, count_redrive_outcomes
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
 from tests.store.rows import FUTURE, PAST

@@ -17,7 +17,7 @@ from django_pgjobs.operations.actions.selection import retry_locked, throttled
 from django_pgjobs.operations.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.administer import AffectedJob
+from django_pgjobs.store.operations.administer import AffectedJob
 from tests import factories
 from tests.producer.notifications import add_worker
 from tests.store.calls import claim_jobs, end

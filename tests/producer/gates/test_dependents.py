@@ -11,7 +11,7 @@ from django_pgjobs import enqueue_batch, enqueue_many, signals
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.gates.unblocking import cancel_late_children, unblock_at_gates
-from django_pgjobs.store.children import request_cancellation
+from django_pgjobs.store.steps.children import request_cancellation
 from tests.app.jobs import noop
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store.rows import OTHER, blocked_job, dependent_of, ids, pending_ids

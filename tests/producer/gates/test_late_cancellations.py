@@ -12,7 +12,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations.dependents import describe_dependents
-from django_pgjobs.store.finish import find_row_locked_jobs
+from django_pgjobs.store.finish.finishing import find_row_locked_jobs
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.worker import InlineWorker
 

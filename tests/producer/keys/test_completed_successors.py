@@ -14,7 +14,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.operations import Person
 from django_pgjobs.producer.gates.dependents import unblock_dependents
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.producer.attempts import running

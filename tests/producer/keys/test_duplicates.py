@@ -11,7 +11,7 @@ from django_pgjobs.producer.keys.duplicates import (
     protected_duplicates,
     supersedes_duplicates,
 )
-from django_pgjobs.store.keys import Duplicate
+from django_pgjobs.store.keys.unique_keys import Duplicate
 from tests.app.jobs import noop
 
 SKIP, CORRECT = {"if_started": "skip"}, {"if_missing": "skip"}

@@ -18,7 +18,7 @@ from django_pgjobs.models.internal import BatchOutcome
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
 from django_pgjobs.store.gates.batches import keep_members
 from django_pgjobs.store.gates.dependencies import keep_parents
-from django_pgjobs.store.keys import prune_keys
+from django_pgjobs.store.keys.unique_keys import prune_keys
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.testing.worker import InlineWorker
 from tests import factories

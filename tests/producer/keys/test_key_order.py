@@ -14,9 +14,9 @@ from django.db.models import F
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.keys.replacement import STARTS_WITHIN
-from django_pgjobs.store.administer import limit_lock_wait
 from django_pgjobs.store.enqueue import key_gate
-from django_pgjobs.store.keys import keep_latest
+from django_pgjobs.store.keys.unique_keys import keep_latest
+from django_pgjobs.store.operations.administer import limit_lock_wait
 from tests.app.jobs import noop
 from tests.factories import server_now
 from tests.fixtures.database import TIMEOUT, wait_until_blocked

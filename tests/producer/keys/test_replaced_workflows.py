@@ -13,7 +13,7 @@ from django_pgjobs import Cancel, JobContext, enqueue_batch, enqueue_many, get_j
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.keys.succession import take_over_from_superseded
-from django_pgjobs.store.keys import Duplicate
+from django_pgjobs.store.keys.unique_keys import Duplicate
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.producer.races import from_outside

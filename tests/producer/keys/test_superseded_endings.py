@@ -12,7 +12,7 @@ from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import find_force_stopped
+from django_pgjobs.store.finish.finishing import find_force_stopped
 from django_pgjobs.testing import run_jobs
 from tests.fixtures.database import TIMEOUT
 from tests.producer.payments import DAY, die_after_commit, done, drain, note, pay

@@ -17,7 +17,7 @@ from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions import cancel
 from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
-from django_pgjobs.store.children import request_cancellation
+from django_pgjobs.store.steps.children import request_cancellation
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests.app.jobs import noop
 from tests.factories import pending_job

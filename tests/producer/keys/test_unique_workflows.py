@@ -8,7 +8,7 @@ from django.db import connection
 from django_pgjobs import enqueue_batch, enqueue_many, operations
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.children import check_children, request_cancellation
+from django_pgjobs.store.steps.children import check_children, request_cancellation
 from django_pgjobs.testing import enqueued, run_jobs
 from tests.app.jobs import noop
 from tests.store.rows import OTHER

@@ -52,12 +52,16 @@ def work_until(condition, *options):
             worker.kill()
 
 
-def import_actions():
-    """Return the private package of operator actions, wherever this release has it."""
+def import_private(path, former_path):
+    """Return a private module, wherever this release has it."""
     try:
-        return import_module("django_pgjobs.operations.actions")
+        return import_module(f"django_pgjobs.{path}")
     except ModuleNotFoundError:
-        return import_module("django_pgjobs.administration.operations")
+        return import_module(f"django_pgjobs.{former_path}")
+
+
+def import_actions():
+    return import_private("operations.actions", "administration.operations")
 
 
 def configure():
@@ -237,8 +241,7 @@ def fill_formats():
 def fill():
     from payroll import jobs
 
-    from django_pgjobs.store import breakers
-
+    breakers = import_private("store.gates.breakers", "store.breakers")
     sql("CREATE TABLE payroll_runs (id bigserial PRIMARY KEY, label text NOT NULL)")
     call_command("migrate", verbosity=0)
     configure()

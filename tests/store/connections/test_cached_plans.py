@@ -6,7 +6,7 @@ import pytest
 from psycopg import errors
 
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.connections import stateless
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.sql import statement

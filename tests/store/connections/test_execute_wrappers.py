@@ -18,9 +18,9 @@ from django_pgjobs.migrations._names import find_hiding
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.monitoring import health
 from django_pgjobs.operations import put_schedule
-from django_pgjobs.store.celery_results import locked_chord
-from django_pgjobs.store.handlers import SuccessRecorder, hold_job
+from django_pgjobs.store.celery.results import locked_chord
 from django_pgjobs.store.monitoring.server import read_only
+from django_pgjobs.store.run.handlers import SuccessRecorder, hold_job
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo, noop
 

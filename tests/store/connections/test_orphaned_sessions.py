@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import psycopg
 
-from django_pgjobs.store.handlers import (
+from django_pgjobs.store.run.handlers import (
     cancel_orphaned_query,
     end_orphaned_session,
     is_session_working,

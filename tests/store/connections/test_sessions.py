@@ -17,9 +17,9 @@ from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.store.connections import inherited
 from django_pgjobs.store.connections.bounded import wait_for_notifications
 from django_pgjobs.store.connections.pgpool import is_pgpool
+from django_pgjobs.store.connections.roles import read_tenant_setting, set_tenant_setting
 from django_pgjobs.store.connections.sessions import Session, SessionOptions, new_process_id
 from django_pgjobs.store.connections.stateless import execute_together
-from django_pgjobs.store.roles import read_tenant_setting, set_tenant_setting
 
 pytestmark = pytest.mark.quick
 

@@ -9,7 +9,7 @@ from psycopg.pq import TransactionStatus
 
 from django_pgjobs.models import Limit
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.store.gates import admission, unblocking
 from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates.admission import GateRequest, Refusal

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from django.db import connection, transaction
 
-from django_pgjobs.store import finish
+from django_pgjobs.store.finish import finishing
 from django_pgjobs.store.gates import batches, chains, dependencies, hooks
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
@@ -130,7 +130,7 @@ def test_a_failure_affects_only_the_jobs_that_still_wait():
     affected = chains.list_affected(connection, [parent.id, superseded.id], limit=10)
 
     assert affected == [(waiting.id, True)]
-    assert finish.lock_followers(connection, parent.id) == [waiting.id]
+    assert finishing.lock_followers(connection, parent.id) == [waiting.id]
 
 
 def test_a_chain_has_only_the_jobs_that_are_linked_to_it():

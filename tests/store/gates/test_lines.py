@@ -9,7 +9,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.claim import find_work_left
+from django_pgjobs.store.claim.claiming import find_work_left
 from django_pgjobs.store.execute import execute
 from django_pgjobs.store.gates import admission, unblocking
 from django_pgjobs.store.gates.admission import GateRequest

@@ -7,9 +7,11 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob, Limit
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import administer, finish, pauses, replacement
+from django_pgjobs.store.finish import finishing
 from django_pgjobs.store.gates import admission, dependencies, unblocking
 from django_pgjobs.store.job_rows import KeyPolicy
+from django_pgjobs.store.keys import replacement
+from django_pgjobs.store.operations import administer, pauses
 from tests import factories
 from tests.factories import WORKER, pending_job, running_job
 from tests.store import rows
@@ -104,7 +106,7 @@ def test_an_exhausted_limit_does_not_affect_another():
     rows.add_use("exhausted shop", used_at=FUTURE)
     job = running_job()
     report = {"exhausted_gate": BANK, "exhausted_for": HOUR}
-    ending = finish.UnsuccessfulEnding(
+    ending = finishing.UnsuccessfulEnding(
         id=job.id, fence_token=job.fence_token, outcome=Outcome.SNOOZED, **report
     )
     assert admission.find_exhausted(connection, [BANK]) == []

@@ -9,7 +9,7 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.maintenance.epochs import (
     find_waiting_floor,

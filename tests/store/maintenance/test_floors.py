@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.claim import list_queues
+from django_pgjobs.store.claim.claiming import list_queues
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.maintenance.epochs import (
     move_epoch,

@@ -11,7 +11,7 @@ from django.utils.module_loading import import_string
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.maintenance import upkeep
 from django_pgjobs.store.maintenance.epochs import set_waiting_floor
 from django_pgjobs.store.maintenance.upkeep import grant_grace

@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import cursors, erasure
 from django_pgjobs.store.gates import batches, dependencies
 from django_pgjobs.store.gates.batches import prune_batches
 from django_pgjobs.store.maintenance import upkeep
+from django_pgjobs.store.operations import erasure
+from django_pgjobs.store.run import cursors
 from tests import factories
 from tests.factories import cancelled_job, completed_job, dead_job, pending_job
 from tests.store import rows

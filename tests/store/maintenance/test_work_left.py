@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import children, claim, enqueue
+from django_pgjobs.store import enqueue
+from django_pgjobs.store.claim import claiming
 from django_pgjobs.store.maintenance import upkeep
+from django_pgjobs.store.steps import children
 from tests import factories
 from tests.factories import pending_job, running_job
 from tests.store import calls, rows
@@ -26,10 +28,10 @@ def test_only_a_job_that_could_be_claimed_is_work():
     pending_job(queue_name="other")
     running_job(tenant_id=1)
     pending_job(tenant_id=1)
-    assert not claim.find_work_left(connection, ["default", "paused"])
+    assert not claiming.find_work_left(connection, ["default", "paused"])
 
     pending_job(tenant_id=2)
-    assert claim.find_work_left(connection, ["default", "paused"])
+    assert claiming.find_work_left(connection, ["default", "paused"])
 
 
 def test_only_its_own_running_jobs_fill_a_tenants_cap():
@@ -38,7 +40,7 @@ def test_only_its_own_running_jobs_fill_a_tenants_cap():
     pending_job(tenant_id=1)
     running_job(tenant_id=2)
 
-    assert claim.list_queues_below_caps(connection, [1]) == ["default"]
+    assert claiming.list_queues_below_caps(connection, [1]) == ["default"]
 
 
 def test_a_worker_is_woken_only_for_its_idle_queues():
@@ -71,7 +73,7 @@ def test_a_queue_is_drained_whatever_other_queues_hold():
 def test_a_blocked_job_is_never_the_next_one_due():
     rows.blocked_job("job 1", scheduled_at=FUTURE)
 
-    assert claim.stage_jobs(connection, limit=10).next_due is None
+    assert claiming.stage_jobs(connection, limit=10).next_due is None
 
 
 @pytest.mark.parametrize("status", ["scheduled", "failed", "retryable", "blocked"])
@@ -79,24 +81,24 @@ def test_a_due_job_of_any_queue_is_work_unless_it_is_blocked(status):
     running_job()
     factories.waiting_job(status, due_in=-HOUR, queue_name="other")
 
-    assert claim.find_work_left(connection, None) is (status != "blocked")
+    assert claiming.find_work_left(connection, None) is (status != "blocked")
 
 
 def test_a_dependent_job_is_work_once_its_parent_has_finished():
     rows.dependent_of(running_job())
-    assert not claim.find_work_left(connection, None)
+    assert not claiming.find_work_left(connection, None)
 
     rows.dependent_of(factories.completed_job())
-    assert claim.find_work_left(connection, None)
+    assert claiming.find_work_left(connection, None)
 
 
 def test_a_blocked_job_is_work_once_it_is_the_next_of_its_group():
     rows.add_position("group 0/a", running_job(group_key="a").id, -1)
     rows.add_position("group 0/a", rows.blocked_job("group 0/a", group_key="a").id, 2)
-    assert not claim.find_work_left(connection, None)
+    assert not claiming.find_work_left(connection, None)
 
     rows.add_position("group 0/b", rows.blocked_job("group 0/b", group_key="b").id, 3)
-    assert claim.find_work_left(connection, None)
+    assert claiming.find_work_left(connection, None)
 
 
 @pytest.mark.parametrize(
@@ -109,7 +111,7 @@ def test_blocked_jobs_are_work_if_their_limit_has_permits_for_the_costliest(used
     for cost in costs:
         rows.blocked_job("limit bank", held_cost=cost)
 
-    assert claim.find_work_left(connection, None) is is_work
+    assert claiming.find_work_left(connection, None) is is_work
 
 
 def test_only_an_idle_worker_that_listens_is_woken_for_an_unserved_queue():
@@ -117,6 +119,6 @@ def test_only_an_idle_worker_that_listens_is_woken_for_an_unserved_queue():
     factories.JobWorkerFactory(idle_queues=["default"], idle_since=PAST)
     idle = factories.JobWorkerFactory(channel="idle")
 
-    claim.mark_idle(connection, worker_id=idle.pk, queues=["default"])
+    claiming.mark_idle(connection, worker_id=idle.pk, queues=["default"])
 
-    assert claim.wake_idle_workers(connection, ["new"], count=3) == ["idle"]
+    assert claiming.wake_idle_workers(connection, ["new"], count=3) == ["idle"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from django_pgjobs.store.children import add_forwards, list_forwards
+from django_pgjobs.store.steps.children import add_forwards, list_forwards
 
 
 def test_the_newest_come_first_so_that_a_backlog_delays_no_other(connection):

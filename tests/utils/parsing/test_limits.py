@@ -31,7 +31,7 @@ from django_pgjobs.mail import sizes
 from django_pgjobs.operations.actions import erasure, reasons
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
-from django_pgjobs.store.messages import MAX_UNREAD
+from django_pgjobs.store.steps.messages import MAX_UNREAD
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.runs import MOST_RUNS
 from django_pgjobs.utils import parsing

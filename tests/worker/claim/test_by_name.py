@@ -17,7 +17,7 @@ from django_pgjobs.celery.running.lifecycle import CeleryExtension
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, QueueConfig, TenantConfig
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.sql import statement
 from django_pgjobs.worker.capacity import SPARE

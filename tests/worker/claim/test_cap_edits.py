@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fixtures.database import wait_until_blocked
 from tests.store.calls import BACKOFF

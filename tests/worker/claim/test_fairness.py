@@ -9,7 +9,7 @@ from threading import Barrier
 
 import pytest
 
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.enqueue import NewJob, enqueue_job
 from tests import factories
 from tests.worker.claims import claimer, configure, fill, finish

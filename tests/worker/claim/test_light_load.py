@@ -13,7 +13,7 @@ from django_pgjobs.models import JobWorker
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import execute
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.store.sql import statement
 from tests import factories
 from tests.store.calls import claim_jobs_of_tenant

@@ -10,9 +10,9 @@ from django.db.models import F
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.store.claim.refused_jobs import list_next_refused_jobs
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
-from django_pgjobs.store.finish import Success
-from django_pgjobs.store.refused_jobs import list_next_refused_jobs
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.store.by_name import NextJob
+from django_pgjobs.store.claim.by_name import NextJob
 from django_pgjobs.worker import capacity
 from django_pgjobs.worker.claim.by_name import find_candidates, share_in_order, share_slots
 from tests.tiers import sample

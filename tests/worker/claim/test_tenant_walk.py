@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.store.claim import Claim
+from django_pgjobs.store.claim.claiming import Claim
 from django_pgjobs.worker.claim.tenant_walk import TenantWalk
 
 pytestmark = pytest.mark.quick

@@ -14,7 +14,12 @@ from django_pgjobs.definitions.files import FILE_MARK
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.handler.context import captured_log
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.finish import EndedJob, RecordedSuccess, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import (
+    EndedJob,
+    RecordedSuccess,
+    Success,
+    UnsuccessfulEnding,
+)
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
 from tests.fixtures.workers import PATIENCE

@@ -13,7 +13,7 @@ from django_pgjobs import signals
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.states import EXPECTED_FINGERPRINT, JobStatus
-from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.store.finish.finishing import EndedJob
 from django_pgjobs.store.maintenance.upkeep import ReapedAttempt
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.run.outcomes.end_attempt import decide

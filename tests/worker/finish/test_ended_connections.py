@@ -17,10 +17,10 @@ from django_pgjobs.handler.output import Section
 from django_pgjobs.management.preflight import wait_for_schema
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
+from django_pgjobs.store.connections.outages import is_transient, is_unavailable
 from django_pgjobs.store.connections.pipelines import execute_pipelined
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding
-from django_pgjobs.store.outages import is_transient, is_unavailable
+from django_pgjobs.store.finish.finishing import Success, UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from tests import factories

@@ -14,7 +14,7 @@ from django_pgjobs.handler.output import START, Output
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EXPECTED_FINGERPRINT, Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import RecordedSuccess, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.atomic import run_atomically

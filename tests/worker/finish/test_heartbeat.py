@@ -19,7 +19,7 @@ from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.operations import actions
 from django_pgjobs.operations.actions.workers import drain_worker
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.hung_jobs import request_inspection
+from django_pgjobs.store.run.hung_jobs import request_inspection
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.finish.heartbeat import Heartbeat

@@ -13,7 +13,7 @@ from django_pgjobs.conf.releases import release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.claim import ClaimedJob
+from django_pgjobs.store.claim.claiming import ClaimedJob
 from django_pgjobs.store.monitoring.statistics import (
     MinuteCount,
     QueueHistory,

@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from django_pgjobs.models import ActiveJob, TenantConfig
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.finish import finisher
 from tests.factories import pending_jobs
 from tests.worker.finishing import ending_of

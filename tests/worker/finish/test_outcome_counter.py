@@ -18,7 +18,7 @@ from django_pgjobs.operations.actions import close_breaker, open_breaker
 from django_pgjobs.operations.actions.breakers import probe_breaker
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import RecordedSuccess, Success
+from django_pgjobs.store.finish.finishing import RecordedSuccess, Success
 from django_pgjobs.worker.finish import outcome_counter as outcome_counter_module
 from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories

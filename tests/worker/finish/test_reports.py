@@ -13,7 +13,7 @@ import pytest
 import django_pgjobs
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from tests import factories

@@ -21,8 +21,8 @@ from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
 from django_pgjobs.operations.actions.erasure import Person, erase
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import find_work_left
-from django_pgjobs.store.finish import UnsuccessfulEnding
+from django_pgjobs.store.claim.claiming import find_work_left
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding
 from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context

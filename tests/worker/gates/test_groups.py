@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import actions
 from django_pgjobs.operations.actions.rescheduling import reschedule
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.gates.admission import Refusal, assign_positions, block_jobs
 from django_pgjobs.worker.stages import limits as limit_stages

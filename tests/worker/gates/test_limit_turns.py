@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs import Limit
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.store.execute import execute
-from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.store.finish.finishing import Success, complete_jobs
 from django_pgjobs.store.gates.admission import prune_uses
 from tests import factories
 from tests.store import rows

@@ -11,7 +11,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.models import Limit as LimitRow
-from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.claim.claiming import stage_jobs
 from tests import factories
 from tests.store import calls
 from tests.worker.turns import Turns, registry_of

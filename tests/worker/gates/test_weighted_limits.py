@@ -8,7 +8,7 @@ from django.db import connection
 from django_pgjobs import Limit
 from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
-from django_pgjobs.store.claim import find_work_left
+from django_pgjobs.store.claim.claiming import find_work_left
 from django_pgjobs.store.gates.admission import GateRequest, admit_by_limits
 from django_pgjobs.store.gates.unblocking import unblock_limits
 from django_pgjobs.store.monitoring.lists import list_limits

@@ -9,8 +9,8 @@ import pytest
 
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import RecordedSuccess, Success, UnsuccessfulEnding
+from django_pgjobs.store.claim.claiming import ClaimedJob
+from django_pgjobs.store.finish.finishing import RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.store.job_rows import RateLimitPayment, UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 from tests.store.rows import PAST

@@ -22,7 +22,7 @@ from django_pgjobs.handler.context import (
     tell_to_stop,
 )
 from django_pgjobs.states import SUSPECT_AFTER
-from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.store.finish.finishing import EndedJob
 from django_pgjobs.worker.pools import process as process_module
 from django_pgjobs.worker.pools.messages import TimeLimits
 from django_pgjobs.worker.pools.process_runner import ProcessRunner

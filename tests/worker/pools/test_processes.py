@@ -11,7 +11,7 @@ import pytest
 
 from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from tests.acceptance.jobs import gated_apart, grow, leave_alarm, outlive_alarm
 from tests.fixtures.workers import run_without_threads, wait_until
 from tests.ledger import read_ledger

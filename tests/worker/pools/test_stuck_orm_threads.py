@@ -15,7 +15,7 @@ from django.dispatch import Signal
 from django_pgjobs import signals
 from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.pools import orm_threads
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.outcomes import end_attempt

@@ -16,10 +16,10 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store import handlers
 from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.connections.stateless import warn_of_unusable_function
-from django_pgjobs.store.finish import RecordedSuccess, Success
+from django_pgjobs.store.finish.finishing import RecordedSuccess, Success
+from django_pgjobs.store.run import handlers
 from django_pgjobs.store.sql.plans import function_name
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch

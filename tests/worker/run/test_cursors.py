@@ -15,8 +15,8 @@ from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import CompletedJob, JobCursor
 from django_pgjobs.operations import actions
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.cursors import save_cursor, take_cursor
 from django_pgjobs.store.maintenance.partitions import create_partition
+from django_pgjobs.store.run.cursors import save_cursor, take_cursor
 from tests import factories
 from tests.app.jobs import noop
 from tests.fixtures.database import wait_until_blocked

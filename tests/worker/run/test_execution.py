@@ -24,7 +24,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import EndedJob, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import EndedJob, Success, UnsuccessfulEnding
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.attempts import attempt_of, raises

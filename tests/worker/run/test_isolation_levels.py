@@ -13,11 +13,11 @@ from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.outcomes import Cancel, Snooze, Suspended
-from django_pgjobs.store.finish import (
+from django_pgjobs.store.finish.finishing import (
     RecordedSuccess,
     complete_jobs,
 )
-from django_pgjobs.store.handlers import read_receipt
+from django_pgjobs.store.run.handlers import read_receipt
 from tests import factories
 from tests.worker.isolation import BACKOFF, WORKER, Running, effects
 

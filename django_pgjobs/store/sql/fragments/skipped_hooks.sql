@@ -33,7 +33,7 @@ split_part(@mark.idempotency_key, ' ', 1)::integer
     LIMIT 1
 ) IS NOT NULL)
 
--- has_skipping_request(job): whether the request that cancelled a child skips hooks: see SKIPS_HOOKS in store/children.py.
+-- has_skipping_request(job): whether the request that cancelled a child skips hooks: see SKIPS_HOOKS in store/steps/children.py.
 EXISTS (
     SELECT FROM @requests_of(@job.cause_id) AS request
     WHERE starts_with(request.token, 'no-hooks:')

@@ -40,8 +40,8 @@ from psycopg.pq import TransactionStatus
 from ....conf import get_shards
 from ....handler.context import JobContext, running_job
 from ....store.connections.execute_wrappers import with_last_wrapper
+from ....store.connections.outages import is_unavailable
 from ....store.connections.placeholders import NumberedCursor
-from ....store.outages import is_unavailable
 from ..outcomes.reporting import errors_logged, log
 from ..stopping.origins import Origin, check_not_fenced, fence
 from .other_threads import ConnectionCheck, may_serve_jobs

@@ -19,7 +19,7 @@ from django.db import Error
 from django.dispatch import receiver
 
 from ....handler.context import running_job
-from ....store.outages import is_unavailable
+from ....store.connections.outages import is_unavailable
 from .reuse import changes_session_state
 
 

@@ -34,12 +34,12 @@ from ....adapters.psycopg import with_response_timeout
 from ....conf import get_shards
 from ....handler.context import running_job
 from ....store.connections.execute_wrappers import Execute, as_text
+from ....store.connections.outages import LONGEST_OUTAGE, is_unavailable
 from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
 from ....store.connections.poolers import is_behind_pooler, is_direct
 from ....store.connections.sessions import SessionOptions, connect_separately
-from ....store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
 from ....store.monitoring.jobs import job_query_comment
-from ....store.outages import LONGEST_OUTAGE, is_unavailable
+from ....store.run.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
 from ...outages import LONGEST_PAUSE
 
 #: Whether the handler is running a query of its own outside a transaction. A pooler may send that

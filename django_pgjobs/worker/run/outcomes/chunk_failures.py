@@ -28,7 +28,7 @@ from ....handler.free_retries import UNSAMPLED, minimum_retry_delay, next_free_r
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.execute import JobId
-from ....store.finish import UnsuccessfulEnding
+from ....store.finish.finishing import UnsuccessfulEnding
 from ...attempts import Attempt
 from .reporting import log
 

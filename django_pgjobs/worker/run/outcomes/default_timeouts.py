@@ -18,7 +18,7 @@ from ....conf import get_settings
 from ....handler.errors import MAX_MESSAGE, storable
 from ....schema.job_meta import OUTAGES, read_meta_entry
 from ....states import Outcome
-from ....store.finish import UnsuccessfulEnding
+from ....store.finish.finishing import UnsuccessfulEnding
 from ...attempts import Attempt
 
 #: The key of the count, which is stored beside those of the job's free retries. So a snooze, a

@@ -44,7 +44,7 @@ from ....handler.typed_results import encode_returned, encode_task_result
 from ....outcomes import Retry
 from ....schema.job_meta import RESULT_ORDER, SAFE_RESULT
 from ....states import FAILURES, Outcome
-from ....store.finish import AttemptOutcome, Success, UnsuccessfulEnding
+from ....store.finish.finishing import AttemptOutcome, Success, UnsuccessfulEnding
 from ...attempts import Attempt, Phase
 from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections

@@ -70,7 +70,7 @@ from ....outcomes import (
 )
 from ....schema.gate_names import LIMIT
 from ....states import EXPIRED_FINGERPRINT, FAILURES, Outcome
-from ....store.finish import UnsuccessfulEnding
+from ....store.finish.finishing import UnsuccessfulEnding
 from ....store.migrations import find_missing_migration
 from ...attempts import Attempt
 from .chunk_failures import isolate_cancellation, isolate_failure

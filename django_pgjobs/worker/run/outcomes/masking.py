@@ -17,7 +17,7 @@ from ....handler.error_masks import (
     prepare_mask,
 )
 from ....handler.errors import MAX_MESSAGE, MAX_TRACEBACK, error_message_text
-from ....store.finish import UnsuccessfulEnding
+from ....store.finish.finishing import UnsuccessfulEnding
 from ...attempts import Attempt
 
 #: The attempt whose backoff function or signal receivers are running.

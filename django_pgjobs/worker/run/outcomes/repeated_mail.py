@@ -8,7 +8,7 @@ from typing import Final
 from ....handler.queued_mail import LONGEST_PAUSE, mail_to_store
 from ....outcomes import Retry
 from ....states import Outcome
-from ....store.finish import UnsuccessfulEnding
+from ....store.finish.finishing import UnsuccessfulEnding
 from ...attempts import Attempt
 
 #: The error that is recorded if a Celery task calls ``retry()`` without passing one.

@@ -34,7 +34,7 @@ from ....sentry import find_reporter
 from ....sentry.marks import IS_REPORTED
 from ....states import EXPECTED_FINGERPRINT, FAILURES, FINAL, JobStatus, Outcome
 from ....store.execute import WorkerId
-from ....store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
+from ....store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ....store.maintenance.upkeep import ReapedAttempt
 from ....utils.parsing.tenants import may_be_hash, with_stored_key
 from ...attempts import Attempt

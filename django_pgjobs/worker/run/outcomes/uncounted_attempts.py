@@ -20,9 +20,9 @@ from ....handler.denials import NoChildProcess, classify_denial
 from ....handler.errors import MAX_MESSAGE, class_path, error_chain, storable
 from ....handler.free_retries import SHUTDOWN, next_free_retry
 from ....states import Outcome
-from ....store.finish import UnsuccessfulEnding
-from ....store.outage_log import describe
-from ....store.outages import failed_to_connect, find_failed_connection, is_unavailable
+from ....store.connections.outage_log import describe
+from ....store.connections.outages import failed_to_connect, find_failed_connection, is_unavailable
+from ....store.finish.finishing import UnsuccessfulEnding
 from ...attempts import Attempt
 from .reporting import log
 

@@ -9,7 +9,7 @@ from time import monotonic
 import pytest
 from django.db import DatabaseError, connection, connections, transaction
 
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.startup_checks import warn_of_small_pools
 from tests.monitoring.findings import findings

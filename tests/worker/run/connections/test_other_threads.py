@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import sync_to_async
 from django.db import Error, connections, transaction
 
-from django_pgjobs.store.finish import Success, UnsuccessfulEnding
+from django_pgjobs.store.finish.finishing import Success, UnsuccessfulEnding
 from tests.worker.slots import become_read_only, configure, query, session, start_thread, write
 
 __all__ = ["configure"]

@@ -18,7 +18,7 @@ from psycopg.types.string import TextLoader
 
 from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.connections.sessions import connect
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish.finishing import Success
 from django_pgjobs.worker.run.connections import reuse as connection_reuse
 from django_pgjobs.worker.run.connections.reuse import (
     sets_custom_parameter,

@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.outbox.deadlines import out_of_time_outcome
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import migrations
-from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
+from django_pgjobs.store.finish.finishing import UnsuccessfulEnding, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad

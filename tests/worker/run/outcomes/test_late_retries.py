@@ -16,9 +16,9 @@ from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.forecasts import was_interrupted
 from django_pgjobs.states import EndReason, Outcome
-from django_pgjobs.store.finish import Success
-from django_pgjobs.store.handlers import save_receipt
-from django_pgjobs.store.redrives import find_expiring_jobs
+from django_pgjobs.store.finish.finishing import Success
+from django_pgjobs.store.operations.redrives import find_expiring_jobs
+from django_pgjobs.store.run.handlers import save_receipt
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.testing.worker import InlineWorker
 from tests.app.jobs import fail_once, noop, snooze

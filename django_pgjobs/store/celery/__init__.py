@@ -1,0 +1,1 @@
+"""Statements for Celery's tasks, results and control messages."""

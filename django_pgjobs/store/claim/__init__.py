@@ -1,0 +1,1 @@
+"""Statements with which a worker finds and claims jobs."""

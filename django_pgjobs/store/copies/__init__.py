@@ -1,0 +1,1 @@
+"""Statements that tell a site's database from a copy of it."""

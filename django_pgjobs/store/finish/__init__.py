@@ -1,0 +1,1 @@
+"""Statements with which a worker records outcomes, leases and output."""

@@ -1,0 +1,1 @@
+"""Statements for unique keys, and for the jobs that replace each other."""

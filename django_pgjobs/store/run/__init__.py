@@ -1,0 +1,1 @@
+"""Statements about a running handler: its transaction, its checkpoints and its session."""

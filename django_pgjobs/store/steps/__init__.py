@@ -1,0 +1,1 @@
+"""Statements for workflows: their steps, waits, messages and children."""
