@@ -21,11 +21,11 @@ from .handler.chunks import ChunkedJob
 from .handler.context import JobContext, keep_partial_work
 from .handler.log_filter import JobLogFilter
 from .outcomes import Cancel, Retry, Snooze
+from .parsing.tenants import tenant_number
 from .producer.decorator import job, schedule
 from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
 from .producer.options import EnqueueOptions
 from .states import JobStatus
-from .utils.parsing.tenants import tenant_number
 from .utils.stored_paths import register_stored_paths
 
 if TYPE_CHECKING:

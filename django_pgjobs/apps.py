@@ -42,7 +42,7 @@ class PgJobsConfig(AppConfig):
 
     def ready(self) -> None:
         # These need the app registry.
-        from . import checks, deserialization  # noqa: F401, PLC0415
+        from . import checks, loaddata  # noqa: F401, PLC0415
         from .celery import loading  # noqa: PLC0415
         from .celery.discovery import discover, find_definition  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415

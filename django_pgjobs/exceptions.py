@@ -50,7 +50,7 @@ from typing import Any
 
 from django.core.exceptions import PermissionDenied
 
-from .utils.parsing.errors import shorten
+from .parsing.errors import shorten
 
 
 class PgJobsError(Exception):

@@ -20,9 +20,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.query_utils import DeferredAttribute
 from django.db.models.sql.compiler import SQLCompiler
 
+from .parsing.tenants import HashedTenant, plain_tenant, tenant_id_with_key
 from .states import JobStatus
 from .utils.decimals import own_arithmetic
-from .utils.parsing.tenants import HashedTenant, plain_tenant, tenant_id_with_key
 
 if TYPE_CHECKING:
     # The base classes are generic for the type checker only.

@@ -17,8 +17,8 @@ from typing import Any, Final, Self, cast
 from django.urls import get_urlconf
 
 from .conf import LONGEST_DURATION
+from .parsing import Duration, from_numpy, parse_duration, short_repr
 from .utils.job_variable import job_variable
-from .utils.parsing import Duration, from_numpy, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -15,10 +15,10 @@ from django.db import Error, OperationalError, connections
 
 from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
+from .parsing.suggestions import suggest
+from .parsing.tenants import Tenant, plain_tenant
 from .store.connections.outages import is_unavailable
 from .store.shards import ids as shard_ids
-from .utils.parsing.suggestions import suggest
-from .utils.parsing.tenants import Tenant, plain_tenant
 
 T = TypeVar("T")
 

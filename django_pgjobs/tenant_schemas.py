@@ -19,8 +19,8 @@ from .conf import get_settings
 from .conf.django_tenants import SCHEMA, TENANT_OF_SCHEMA
 from .handler.context import JobContext
 from .handler.middleware import GetResult
+from .parsing.tenants import may_be_hash, tenant_number
 from .producer.options import current_tenant
-from .utils.parsing.tenants import may_be_hash, tenant_number
 
 #: The names of the schemas, by their tenants.
 _schemas: Final[dict[int, str]] = {}

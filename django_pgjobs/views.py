@@ -25,12 +25,12 @@ from .adapters.pickles import unpickled_with_defaults
 from .adapters.task_objects import TaskResult
 from .exceptions import JobNotFound
 from .handler.progress import percent_done
+from .parsing import Duration, parse_duration, parse_id
 from .producer.handles.enqueued import Batch, EnqueuedJob, unwrap_job_id
 from .producer.handles.event_stream import END, astream_events, stream_events
 from .producer.handles.following import follow_in_request
 from .states import JobStatus
 from .store.execute import JobId
-from .utils.parsing import Duration, parse_duration, parse_id
 
 #: Each view has its own salt, so that a progress token never reveals output.
 _SALT: Final = "django_pgjobs.{view}"

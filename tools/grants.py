@@ -6,7 +6,7 @@
 The planner lists for each statement which columns of which tables it reads and writes. Which
 process executes which statements follows from the imports. So a new table, column or statement
 needs no thought, only this command; a test compares its output with
-``django_pgjobs/management/grants.sql``.
+``django_pgjobs/operations/access/grants.sql``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if __package__ in {None, ""}:
 
 # Use the installed package: the wheel's tests have no source tree.
 PACKAGE: Final = Path(str(files("django_pgjobs")))
-TARGET: Final = PACKAGE / "management" / "grants.sql"
+TARGET: Final = PACKAGE / "operations" / "access" / "grants.sql"
 
 #: What each role is for, and the packages that its processes run.
 ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {

@@ -25,7 +25,7 @@ from django.utils.datastructures import MultiValueDict
 from django.utils.functional import LazyObject, Promise
 
 from ..exceptions import InvalidPayload
-from ..utils.parsing import from_numpy, short_repr
+from ..parsing import from_numpy, short_repr
 
 #: Maximum nesting depth.
 MAX_DEPTH: Final = 64

@@ -27,7 +27,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from ..exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 from .attributes import constructor_inputs, has_fields, is_root_model
 from .codec import (
     MAX_DEPTH,

@@ -26,10 +26,10 @@ from uuid import UUID
 from django.conf import settings
 from django.utils.timezone import get_current_timezone
 
+from .. import parsing
 from ..exceptions import InvalidPayload, UndecodablePayload
-from ..utils import parsing
-from ..utils.parsing import ParseError
-from ..utils.parsing.errors import clean_text, gettext_noop
+from ..parsing import ParseError
+from ..parsing.errors import clean_text, gettext_noop
 from .catalogs import underlying_type
 from .codec import TYPED, EnteredFloat, Typed, has_collection_tag, untagged
 from .payloads import allowing_nul, decode_stored, encode_value

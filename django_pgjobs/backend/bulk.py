@@ -7,7 +7,7 @@ from typing import Any
 
 from ..adapters.compat import Task, TaskResult
 from ..adapters.task_objects import is_task
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 from .backend import PgJobsBackend
 
 

@@ -14,7 +14,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..handler.context import JobContext
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 from .tasks import JOB_OPTIONS, copy_task, find_task
 
 #: The key in ``OPTIONS`` under which single tasks have their options, by path.

@@ -19,7 +19,7 @@ from django.core.management import get_commands, load_command_class
 from ..definitions.definition import JobDefinition
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
-from ..utils.parsing.suggestions import nearest
+from ..parsing.suggestions import nearest
 
 #: Matches the escaped and quoted text that a shell would leave as it is. Double quotes around a
 #: variable or a command don't match, because a shell would still expand those.

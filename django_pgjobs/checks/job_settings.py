@@ -15,8 +15,8 @@ from ..conf.default_settings import PgJobsSettings
 from ..definitions.definition import JobDefinition
 from ..definitions.discovery import has_tasks_modules, has_unique_for_in_tasks_modules
 from ..definitions.registry import registry
+from ..parsing.suggestions import find_misspelled
 from ..states import EVENT_JOBS
-from ..utils.parsing.suggestions import find_misspelled
 
 
 class _Entry(NamedTuple):

@@ -17,9 +17,9 @@ from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.module_loading import import_string
 
-from ..utils.parsing import ParseError, parse_integer, parse_list, short_repr
-from ..utils.parsing.suggestions import suggest
-from ..utils.parsing.tenants import parse_tenant
+from ..parsing import ParseError, parse_integer, parse_list, short_repr
+from ..parsing.suggestions import suggest
+from ..parsing.tenants import parse_tenant
 from .default_settings import PgJobsSettings
 from .django_tenants import with_schema_defaults
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE

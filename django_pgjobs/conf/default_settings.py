@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..utils.parsing.suggestions import suggest
+from ..parsing.suggestions import suggest
 from .reading import read_settings
 from .validation import (
     LONGEST_DURATION,
@@ -30,7 +30,7 @@ _RELEASE_VARIABLES: Final = (
 )
 
 # The built-in middleware: for OpenTelemetry, and for forwarding jobs to Celery's broker.
-_TRACING: Final = "django_pgjobs.handler.tracing.trace_attempts"
+_TRACING: Final = "django_pgjobs.tracing.trace_attempts"
 _HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
 
 

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..utils import parsing
-from ..utils.parsing import ParseError
+from .. import parsing
+from ..parsing import ParseError
 
 _READERS: Final[dict[str, Callable[[Any], Any]]] = {
     "bool": parsing.parse_boolean,

@@ -9,7 +9,7 @@ from typing import Final
 
 from django.conf import settings
 
-from ..utils.parsing.suggestions import find_misspelled
+from ..parsing.suggestions import find_misspelled
 from .default_settings import PgJobsSettings
 
 _NAME: Final = re.compile(r"(?:DJANGO_)?PG_?JOBS?(?:_+(?P<key>.+))?")

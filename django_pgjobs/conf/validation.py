@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 
 if TYPE_CHECKING:
     from .default_settings import PgJobsSettings

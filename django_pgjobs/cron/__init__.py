@@ -1,1 +1,1 @@
-"""Cron expressions and intervals, and the times at which they are due. It knows no job."""
+"""Cron expressions and intervals, the times at which they are due, and policies for late runs."""

@@ -12,8 +12,8 @@ from typing import Final
 from django.conf import settings
 
 from ..exceptions import InvalidSchedule
-from ..utils.parsing import ParseError
-from ..utils.parsing.datetimes import parse_absolute_time
+from ..parsing import ParseError
+from ..parsing.datetimes import parse_absolute_time
 from ..utils.translation import gettext as _
 from .fields import CronError
 from .intervals import START_YEARS, read_start

@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Final
 
 from ..exceptions import InvalidSchedule
-from ..utils.parsing.suggestions import nearest
+from ..parsing.suggestions import nearest
 from .fields import FIELDS, CronError, normalize_fields
 from .intervals import read_interval
 

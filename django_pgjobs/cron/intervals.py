@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ..utils.parsing import ParseError, parse_duration
+from ..parsing import ParseError, parse_duration
 from .fields import CronError
 
 _EVERY: Final = re.compile(

@@ -10,7 +10,7 @@ from typing import Final
 from django.conf import settings
 
 from ..exceptions import InvalidSchedule
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 from ..utils.translation import gettext as _
 from .dates import read_date, read_schedule_times
 from .mistakes import find_mistakes

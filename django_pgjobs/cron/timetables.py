@@ -27,7 +27,7 @@ from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 from ..exceptions import InvalidSchedule
-from ..utils.parsing import ParseError, parse_time_zone
+from ..parsing import ParseError, parse_time_zone
 from .expressions import invalid, read_expression
 from .fields import FIELDS
 from .intervals import read_interval

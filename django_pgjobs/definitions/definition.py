@@ -33,8 +33,8 @@ from ..arguments.task_arguments import PARAMETERS
 from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
 from ..handler.lifecycle import Lifecycle
-from ..utils.parsing import convert_durations, make_plain, plain
-from ..utils.parsing.suggestions import suggest
+from ..parsing import convert_durations, make_plain, plain
+from ..parsing.suggestions import suggest
 from .gates.breakers import Breaker, RetryBudget, normalize_breaker, normalize_budget
 from .gates.keys import encoded_arguments, encoded_defaults, named_key, normalize_names
 from .gates.limits import Limit, normalize_limits

@@ -25,10 +25,10 @@ from django.conf import settings
 
 from ..cron import day_fields
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
+from ..parsing.suggestions import nearest
 from ..store.gates import admission
 from ..store.gates import breakers as stored_breakers
 from ..store.gates import hooks as stored_hooks
-from ..utils.parsing.suggestions import nearest
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
 from .schedules.declaration import Schedule

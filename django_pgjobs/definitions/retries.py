@@ -23,7 +23,7 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..outcomes import Retry
-from ..utils.parsing import Duration, convert_durations, parse_duration, short_repr
+from ..parsing import Duration, convert_durations, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs.worker")
 

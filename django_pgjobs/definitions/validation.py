@@ -14,7 +14,7 @@ from ..arguments.signatures import (
 )
 from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
 from ..exceptions import InvalidHandler
-from ..utils.parsing import short_repr
+from ..parsing import short_repr
 from .gates.breakers import breaker_and_budget_problems
 from .gates.limits import limit_problems
 from .gates.uniqueness import unique_problems

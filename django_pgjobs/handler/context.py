@@ -24,10 +24,10 @@ from ..conf import get_settings
 from ..definitions.schedules import slots
 from ..definitions.tenancy.keys import read_stored_tenant_key, resolve_tenant_key
 from ..exceptions import StepError
+from ..parsing.tenants import TenantKey
 from ..schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_meta, read_meta_entry
 from ..shards import on_shard
 from ..utils.job_variable import job_variable
-from ..utils.parsing.tenants import TenantKey
 from . import cursors, encryption, persistence, results
 from . import output as outputs
 from . import progress as reports

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final
 
-from ..utils.parsing import plain, plain_label, short_repr
+from ..parsing import plain, plain_label, short_repr
 from .errors import storable
 
 #: Maximum message length, in characters.

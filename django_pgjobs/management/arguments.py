@@ -14,7 +14,7 @@ from django.core.management.base import CommandError
 
 from ..operations.tenant_names import AmbiguousName, find_tenant_id
 from ..operations.typed_tenants import TEXT_PREFIX, read_tenant
-from ..utils.parsing import (
+from ..parsing import (
     ParseError,
     parse_datetime,
     parse_decimal,
@@ -22,7 +22,7 @@ from ..utils.parsing import (
     parse_integer,
     parse_size,
 )
-from ..utils.parsing.tenants import plain_tenant
+from ..parsing.tenants import plain_tenant
 from .options import Ids, Many
 
 

@@ -20,8 +20,8 @@ from ..models import ActiveJob, CompletedJob
 from ..monitoring.database.schema import require_schema
 from ..operations.job_names import without_included
 from ..operations.known_names import KnownNames, explain_job_name, find_job_name, nearest_job_name
-from ..utils.parsing import parse_list
-from ..utils.parsing.suggestions import nearest, suggest
+from ..parsing import parse_list
+from ..parsing.suggestions import nearest, suggest
 
 #: The most ids to name in a message.
 _MAX_LISTED_IDS: Final = 100

@@ -23,10 +23,10 @@ from django.core.management.base import BaseCommand, CommandError
 from ..adapters.task_objects import is_task, is_task_result
 from ..models import ActiveJob, CompletedJob
 from ..operations.job_names import name_of_job
+from ..parsing import parse_boolean, parse_id, parse_ids, parse_list, short_repr
+from ..parsing.suggestions import suggest
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import Job
-from ..utils.parsing import parse_boolean, parse_id, parse_ids, parse_list, short_repr
-from ..utils.parsing.suggestions import suggest
 
 #: A hidden option that holds the values that argparse has read, by ``dest``. It tells them apart
 #: from defaults and from the keyword arguments of ``call_command``.

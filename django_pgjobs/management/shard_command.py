@@ -28,8 +28,8 @@ from django.db import DatabaseError, OperationalError
 from ..conf import chosen_shard, get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
 from ..monitoring.database.schema import command_error_for, first_line
+from ..parsing.suggestions import suggest
 from ..shards import noting_outage, on_shard, selected_shards, split_by_shard
-from ..utils.parsing.suggestions import suggest
 from .interaction import ask_to_confirm
 from .options import Many, Single, detect_repeated_options, read_keywords
 from .output import as_json, one_line

@@ -21,8 +21,8 @@ from ..adapters.task_objects import (
     runs_as_job,
 )
 from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_field
+from ..parsing.tenants import Tenant
 from ..states import WAITING, EndReason, JobStatus, Outcome
-from ..utils.parsing.tenants import Tenant
 from ..utils.translation import gettext_lazy as _
 from .manager import JobDatabaseManager, M
 

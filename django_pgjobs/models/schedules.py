@@ -8,8 +8,8 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils.timezone import get_default_timezone
 
+from ..cron.policies import NEVER, CatchUp, Overlap
 from ..fields import IntervalField, tenant_id_field
-from ..policies import NEVER, CatchUp, Overlap
 from ..utils.translation import gettext_lazy as _
 from .maintained import MaintainedModel
 from .manager import JobDatabaseManager

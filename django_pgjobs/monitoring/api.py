@@ -11,13 +11,13 @@ from django.db import connections
 from ..adapters.task_objects import Task, TaskResult, is_task_result
 from ..operations.job_names import name_of_job
 from ..operations.known_names import full_job_name
+from ..parsing import Duration, parse_duration, parse_id
+from ..parsing.tenants import Tenant, plain_tenant
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import Job
 from ..shards import selected_shards
 from ..store.connections.outages import close_if_broken
 from ..store.monitoring.errors import ErrorGroup
-from ..utils.parsing import Duration, parse_duration, parse_id
-from ..utils.parsing.tenants import Tenant, plain_tenant
 from . import diagnosis, errors
 from .diagnosis import Diagnosis
 from .scaling import read_wanted_slots

@@ -19,12 +19,12 @@ from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
 from ..operations.access.actors import display_message
 from ..operations.tenant_names import replace_hashed_ids
+from ..parsing.tenants import may_be_hash
 from ..schema.gate_names import BREAKER, PAUSE
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.execute import JobId
 from ..store.operations.redrives import find_expiring_jobs
-from ..utils.parsing.tenants import may_be_hash
 from ..utils.translation import gettext as _
 from ..utils.translation import gettext_lazy
 from .durations import local_time

@@ -20,11 +20,11 @@ from django.db.models.fields.json import KT
 from ..conf import get_connection
 from ..models.jobs import BaseJob
 from ..operations.tenant_names import read_tenant_names
+from ..parsing.tenants import HashedTenant, may_be_hash, with_stored_key
 from ..schema.job_meta import TENANT_KEY
 from ..store.execute import Executor
 from ..store.monitoring.server import read_with_timeout
 from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
-from ..utils.parsing.tenants import HashedTenant, may_be_hash, with_stored_key
 
 #: The most unfinished jobs that are read to find keys.
 _READ_AT_MOST: Final = 10_000

@@ -17,11 +17,11 @@ from ..definitions.gates.limits import Limit
 from ..exceptions import OperationError
 from ..handler.inspections import Inspection
 from ..models import ActiveJob, CompletedJob, CronSchedule
+from ..parsing import Duration
+from ..parsing.tenants import Tenant
 from ..producer.handles.enqueued import Batch, EnqueuedJob
 from ..shards import ask_each
 from ..states import JobStatus
-from ..utils.parsing import Duration
-from ..utils.parsing.tenants import Tenant
 from . import actions, bulk
 from .access.actors import Actor, require
 from .actions import (

@@ -16,9 +16,9 @@ from ..conf import get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.privacy.masking import mask_arguments
 from ..definitions.privacy.protection import names_to_encrypt
+from ..parsing import short_repr
 from ..shards import shard_for
 from ..store.monitoring.queues import read_queues
-from ..utils.parsing import short_repr
 from ..utils.translation import gettext as _
 
 

@@ -19,6 +19,8 @@ from ..adapters.pickles import unpickled_with_defaults
 from ..arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
+from ..parsing import from_project_time, make_plain
+from ..parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ..states import FINAL, JobStatus
 from ..store.execute import Executor
 from ..store.operations.administer import (
@@ -29,8 +31,6 @@ from ..store.operations.administer import (
     find_unsuccessful_jobs,
     read_last_id,
 )
-from ..utils.parsing import from_project_time, make_plain
-from ..utils.parsing.tenants import Tenant, plain_tenant, tenant_problems
 from .job_names import JobOrName, name_of_job, selected_names
 
 #: The maximum number of rows that one statement examines.

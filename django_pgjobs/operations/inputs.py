@@ -10,8 +10,7 @@ from typing import TypeAlias, TypeVar
 
 from ..exceptions import OperationError
 from ..models import ActiveJob, CompletedJob
-from ..producer.handles.enqueued import EnqueuedJob
-from ..utils.parsing import (
+from ..parsing import (
     ParseError,
     from_project_time,
     parse_datetime,
@@ -19,6 +18,7 @@ from ..utils.parsing import (
     parse_id,
     parse_ids,
 )
+from ..producer.handles.enqueued import EnqueuedJob
 from .actions.moves import check_destination
 from .bulk import KINDS
 from .filters import RedriveFilter, UnfinishedFilter, UnsuccessfulFilter

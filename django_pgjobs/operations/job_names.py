@@ -9,8 +9,8 @@ from ..adapters.task_objects import Task, get_task_definition, is_task
 from ..definitions.definition import MAX_NAME_BYTES, JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import OperationError
+from ..parsing import short_repr
 from ..producer.jobs import Job
-from ..utils.parsing import short_repr
 
 JobOrName: TypeAlias = Job[..., Any] | Task | str
 

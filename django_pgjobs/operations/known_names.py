@@ -16,10 +16,10 @@ from ..definitions.registry import registry
 from ..exceptions import OperationError
 from ..models import ActiveJob, CompletedJob, CronSchedule, QueueConfig
 from ..models.job_names import JobPause
+from ..parsing import short_repr
+from ..parsing.suggestions import nearest, suggest
 from ..shards import on_shard, selected_shards
 from ..store.monitoring.queues import read_queues
-from ..utils.parsing import short_repr
-from ..utils.parsing.suggestions import nearest, suggest
 from .job_names import selected_names
 
 logger: Final = logging.getLogger("django_pgjobs")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ..exceptions import OperationError
-from ..utils.parsing import ParseError, plain
-from ..utils.parsing.tenants import Tenant, tenant_id_with_key, tenant_problems, with_entered_key
+from ..parsing import ParseError, plain
+from ..parsing.tenants import Tenant, tenant_id_with_key, tenant_problems, with_entered_key
 from .access.actors import Actor
 from .access.tenants import may_access_tenant, tenant_scope
 from .typed_tenants import find_tenant_by_key, read_tenant

@@ -21,10 +21,10 @@ from django.utils.text import Truncator
 from ..conf import get_connection, get_settings, get_shards
 from ..definitions.tenancy.model import find_keys, find_name_source, is_hashed, is_model, read_keys
 from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
+from ..parsing.errors import ParseError, gettext_noop
+from ..parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant, with_stored_key
 from ..shards import ask_each
 from ..store.connections.outages import close_if_broken
-from ..utils.parsing.errors import ParseError, gettext_noop
-from ..utils.parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant, with_stored_key
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -21,8 +21,8 @@ from ..definitions.gates.keys import arguments_key, encoded_argument
 from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload, OperationError
-from ..utils.parsing import ParseError, short_repr
-from ..utils.parsing.errors import gettext_noop
+from ..parsing import ParseError, short_repr
+from ..parsing.errors import gettext_noop
 from ..utils.translation import gettext as _
 
 

@@ -18,9 +18,9 @@ from ..definitions.registry import registry
 from ..definitions.tenancy.arguments import hashes_digits
 from ..exceptions import ShardUnavailable
 from ..models import CompletedJob, CronSchedule, Quota, TenantConfig
+from ..parsing.errors import ParseError, gettext_noop
+from ..parsing.tenants import hash_text_key
 from ..shards import ask_each
-from ..utils.parsing.errors import ParseError, gettext_noop
-from ..utils.parsing.tenants import hash_text_key
 from .tenant_names import (
     AmbiguousName,
     parse_id_or_name,

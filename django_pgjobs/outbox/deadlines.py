@@ -21,7 +21,7 @@ from typing import Final
 
 from ..handler.chunks import ChunkedJob
 from ..outcomes import ERRORS_AND_OUTCOMES, Postponed, Snooze
-from ..utils.parsing import Duration, parse_duration
+from ..parsing import Duration, parse_duration
 from .events import Event
 
 #: The timeout of the jobs that deliver events.

@@ -13,8 +13,8 @@ from django.core.serializers.json import DjangoJSONEncoder
 from ..adapters.pickles import pickled_with
 from ..definitions.tenancy.keys import resolve_tenant_key
 from ..handler.faults import blaming
+from ..parsing.tenants import TenantKey
 from ..schema.faults import Fault
-from ..utils.parsing.tenants import TenantKey
 
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"

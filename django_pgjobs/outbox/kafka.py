@@ -25,8 +25,8 @@ from aiokafka.errors import (
 
 from ..adapters import Assumption
 from ..handler.faults import blame, find_fault
+from ..parsing import Duration
 from ..schema.faults import Fault
-from ..utils.parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop

@@ -13,9 +13,9 @@ from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
 from ..handler.faults import blame
+from ..parsing import Duration
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..schema.faults import Fault
-from ..utils.parsing import Duration
 from .deadlines import (
     DEFAULT_SECONDS,
     has_time_for,

@@ -17,8 +17,8 @@ from nats.aio.client import Client
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
 from ..handler.faults import blame
+from ..parsing import Duration
 from ..schema.faults import Fault
-from ..utils.parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop, refusal_error

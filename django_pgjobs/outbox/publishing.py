@@ -10,14 +10,14 @@ from uuid import UUID
 from ..arguments.payloads import encode
 from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
+from ..parsing import from_numpy
+from ..parsing.tenants import Tenant
 from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import PreparedJob
 from ..schema.job_meta import URL_DIGEST, parse_meta
 from ..states import FOR_CUSTOMER, MAX_AGE
-from ..utils.parsing import from_numpy
-from ..utils.parsing.tenants import Tenant
 from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, get_target
 

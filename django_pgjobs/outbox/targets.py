@@ -16,8 +16,8 @@ from django.utils.module_loading import import_string
 
 from ..conf import get_settings
 from ..exceptions import EventRefused
-from ..utils.parsing import parse_duration, parse_integer
-from ..utils.parsing.suggestions import suggest
+from ..parsing import parse_duration, parse_integer
+from ..parsing.suggestions import suggest
 from .events import Event
 
 T = TypeVar("T")

@@ -30,8 +30,8 @@ from ..definitions.schedules.tasks import definition_to_declare, read_task_sched
 from ..exceptions import InvalidHandler, InvalidSchedule
 from ..handler.chunks import ChunkedJob
 from ..handler.context import JobContext, running_job
-from ..utils.parsing import Duration
-from ..utils.parsing.suggestions import suggest
+from ..parsing import Duration
+from ..parsing.suggestions import suggest
 from .jobs import ContextJob, Job
 from .web_requests import is_in_request
 

@@ -25,6 +25,7 @@ from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..handler.persistence import is_in_transaction
 from ..handler.reruns import meta_with_requested_start
+from ..parsing.tenants import SMALLEST_HASH, HashedTenant
 from ..schema.job_columns import DECLARED, carried_fields
 from ..schema.job_meta import RESULT_TOKEN
 from ..schema.mail_names import EMAIL_JOBS
@@ -36,7 +37,6 @@ from ..store.enqueue import (
     key_gate,
 )
 from ..utils.clock_lead import clock_lead
-from ..utils.parsing.tenants import SMALLEST_HASH, HashedTenant
 from ..utils.result_ids import new_token
 from .enqueue_requests import EnqueueRequest
 from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_copy

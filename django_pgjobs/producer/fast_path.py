@@ -93,7 +93,7 @@ def insert_one(job: NewJob, around_queries: _ContextFactory = nullcontext) -> In
 
 def _insert_traced(job: NewJob, around_queries: _ContextFactory) -> InsertedJob | None:
     # OpenTelemetry is an optional dependency.
-    from ..handler.tracing import sending  # noqa: PLC0415
+    from ..tracing import sending  # noqa: PLC0415
 
     with sending([job]) as (span, (traced,)), around_queries():
         inserted = _insert_and_wake(traced)

@@ -30,7 +30,7 @@ from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload
 from ..handler.context import JobContext
-from ..utils.parsing import plain_label, short_repr
+from ..parsing import plain_label, short_repr
 from . import batches, enqueueing, meta, routing, tenants
 from .guards.mistakes import sync_only
 from .keys import finding, origins

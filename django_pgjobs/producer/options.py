@@ -19,9 +19,7 @@ from ..adapters.task_objects import TaskResult, is_task_result
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..exceptions import InvalidOption
-from ..store.gates import dependencies as links
-from ..utils.clock_lead import clock_lead
-from ..utils.parsing import (
+from ..parsing import (
     Duration,
     ParseError,
     parse_datetime,
@@ -31,8 +29,10 @@ from ..utils.parsing import (
     plain_label,
     short_repr,
 )
-from ..utils.parsing.suggestions import SYNONYMS, suggest
-from ..utils.parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
+from ..parsing.suggestions import SYNONYMS, suggest
+from ..parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
+from ..store.gates import dependencies as links
+from ..utils.clock_lead import clock_lead
 from .handles import enqueued
 
 if TYPE_CHECKING:

@@ -162,7 +162,7 @@ def _tracing(requests: Sequence[EnqueueRequest]) -> Iterator[None]:
         yield
         return
     # OpenTelemetry is an optional dependency.
-    from ..handler.tracing import sending  # noqa: PLC0415
+    from ..tracing import sending  # noqa: PLC0415
 
     with sending(job_rows(requests)) as (span, traced_jobs):
         for request, job in zip(requests, traced_jobs, strict=True):

@@ -25,9 +25,9 @@ from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..handler.submitted_calls import parent_job
+from ..parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
 from ..schema.job_meta import parse_meta
 from ..store.enqueue import NewJob
-from ..utils.parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
 from .options import current_tenant
 
 

@@ -15,10 +15,10 @@ from django.core.exceptions import SynchronousOnlyOperation
 
 from ..adapters.task_objects import TaskResult
 from ..exceptions import JobNotFound, ShardUnavailable
+from ..parsing import parse_id
 from ..producer.handles import enqueued
 from ..producer.web_requests import find_request_record
 from ..utils.deferred import DeferredModule
-from ..utils.parsing import parse_id
 
 # Django imports every tag library for its checks, and for any template.
 if TYPE_CHECKING:

@@ -41,6 +41,7 @@ from ..models import (
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation, Ticket
 from ..models.job_names import JobPause
 from ..models.steps import JobMessage, JobStep
+from ..parsing import Duration, parse_duration
 from ..producer.guards.quotas import may_have_quotas
 from ..producer.jobs import JobRequest
 from ..schema.gate_names import LIMIT
@@ -49,7 +50,6 @@ from ..shards import ask_each, selected_shards
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import read_clock
 from ..store.quotas import count_backlogs, count_pending_jobs
-from ..utils.parsing import Duration, parse_duration
 from .frozen_clock import stopwatch
 from .session import CallersSession
 from .workflow_clock import advance_workflow_clocks

@@ -19,6 +19,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..models import ActiveJob, CompletedJob
 from ..operations.actions import cancel
+from ..parsing import parse_id
 from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import JobRequest
@@ -30,7 +31,6 @@ from ..store.claim.claiming import ClaimedJob, claim_jobs_of_tenant
 from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
 from ..store.finish.finishing import Success, UnsuccessfulEnding, complete_jobs, end_attempts
-from ..utils.parsing import parse_id
 from .runs import helper_calls
 
 #: How long a delayed, retrying or snoozed job waits.

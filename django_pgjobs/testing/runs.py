@@ -29,12 +29,12 @@ from ..handler.steps.journal import Journal, JournalHook
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..outcomes import ERRORS_AND_OUTCOMES
+from ..parsing.errors import shorten
 from ..producer.handles.enqueued import get_job
 from ..producer.jobs import Job, JobRequest
 from ..shards import ask_for, selected_shards
 from ..states import Outcome
 from ..store.finish.finishing import AttemptOutcome, UnsuccessfulEnding
-from ..utils.parsing.errors import shorten
 from ..worker.attempts import Attempt
 from .assertions import as_request
 from .clock import undo_double_counting

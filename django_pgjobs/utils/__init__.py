@@ -1,1 +1,1 @@
-"""Helpers that know nothing of jobs: reading input, translation, the terminal and callbacks."""
+"""Helpers that know nothing of jobs: translation, the terminal and callbacks."""

@@ -17,7 +17,6 @@ _STORED: Final = {
     "administration.operations.erasure": {"Erasure": "operations.actions.erasure"},
     "definitions.arguments.builders": {"Misfit": "arguments.builders"},
     "definitions.attempts.results": {"Misfit": "handler.results"},
-    "parsing.tenants": {"HashedTenant": "utils.parsing.tenants"},
     "producer.enqueued": {"JobState": "producer.handles.job_states"},
 }
 

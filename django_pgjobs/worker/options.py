@@ -33,8 +33,8 @@ from ..definitions.pools import (
     fit_threads,
 )
 from ..definitions.registry import Registry
+from ..parsing import parse_list, short_repr
 from ..store.connections.backends import read_pool_sizes
-from ..utils.parsing import parse_list, short_repr
 from .extensions import find_extension
 from .pools.pool import list_needed_pools
 

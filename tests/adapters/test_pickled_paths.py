@@ -8,8 +8,8 @@ from pkgutil import resolve_name
 import pytest
 
 from django_pgjobs.handler.results import Misfit
+from django_pgjobs.parsing.tenants import HashedTenant, tenant_number
 from django_pgjobs.producer.handles import job_states
-from django_pgjobs.utils.parsing.tenants import HashedTenant, tenant_number
 
 pytestmark = pytest.mark.quick
 

@@ -23,7 +23,7 @@ from django_pgjobs.arguments.typed_text import (
     read_argument,
     read_arguments,
 )
-from django_pgjobs.utils.parsing import ParseError
+from django_pgjobs.parsing import ParseError
 from tests.app import jobs
 
 pytestmark = pytest.mark.quick

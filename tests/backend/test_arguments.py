@@ -12,8 +12,8 @@ from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.erasure import Person, preview
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.admin.conftest import url
 from tests.backend.shop_tasks import audit, export, nudge, ship
 from tests.management.calls import run

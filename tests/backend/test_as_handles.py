@@ -13,8 +13,8 @@ from django_pgjobs import get_job, get_jobs, monitoring, operations, views
 from django_pgjobs.backend.results import find_result
 from django_pgjobs.exceptions import InvalidOption, JobNotFound, OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import enqueued, run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.app.export_tasks import export, nudge, remind_of_backport
 from tests.app.jobs import noop

@@ -7,8 +7,8 @@ from functools import wraps
 import pytest
 
 from django_pgjobs.models import CompletedJob
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.admin.conftest import url
 from tests.app.tasks import task
 

@@ -26,10 +26,10 @@ from django_pgjobs.backend.tasks import copy_task
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations.actions.erasure import Person, erase
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.operations.administer import cancel_jobs
 from django_pgjobs.store.operations.redrives import redrive_jobs
-from django_pgjobs.utils.parsing import parse_id
 from django_pgjobs.worker.attempts import build_context
 from tests.app import tasks
 from tests.factories import WORKER

@@ -12,7 +12,7 @@ from django_pgjobs.arguments.payloads import ERASED
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import cancel
-from django_pgjobs.utils.parsing import parse_id
+from django_pgjobs.parsing import parse_id
 from tests.app.jobs import collect
 from tests.app.tasks import echo
 from tests.backend.shop_tasks import export, nudge

@@ -11,8 +11,8 @@ from django_pgjobs import JobContext, JobProgress, get_job
 from django_pgjobs.adapters.compat import TaskResultStatus
 from django_pgjobs.handler.context import mark_cancelled, reported_progress
 from django_pgjobs.operations import cancel
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app import export_tasks as tasks
 from tests.fixtures.workers import wait_until
 

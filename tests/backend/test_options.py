@@ -14,9 +14,9 @@ from django_pgjobs.exceptions import PayloadTooLarge
 from django_pgjobs.management.role_script import role_script
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import put_schedule
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.store.enqueue import store_declarations
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.backend.options import set_options
 from tests.backend.shop_tasks import export, nudge, poll

@@ -8,8 +8,8 @@ from django_pgjobs import Breaker, operations
 from django_pgjobs.adapters.compat import InvalidTask
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.admin.conftest import url
 from tests.backend.shop_tasks import export, nudge
 from tests.management.calls import run

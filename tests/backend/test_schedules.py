@@ -15,8 +15,8 @@ from django_pgjobs.exceptions import InvalidSchedule, OperationError, UnknownJob
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import put_schedule, run_schedule
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app import tasks
 from tests.app.export_tasks import export, nudge, remind_of_backport
 from tests.backend.options import set_options

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs import ScheduleOptions
 from django_pgjobs.exceptions import InvalidSchedule
-from django_pgjobs.utils.parsing.durations import find_capital_m
+from django_pgjobs.parsing.durations import find_capital_m
 
 
 @pytest.mark.parametrize("options", [{"every": "41M"}, {"cron": "@every 42 M"}])

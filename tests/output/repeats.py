@@ -11,8 +11,8 @@ from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_exempt
 
 from django_pgjobs import Batch, enqueue_batch, get_job, get_jobs
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app.jobs import noop
 from tests.app.tasks import echo
 

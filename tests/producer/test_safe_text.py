@@ -22,8 +22,8 @@ from django_pgjobs.mail.delivery import send_email
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations.actions.cloning import clone
 from django_pgjobs.operations.privacy.reencryption import reencrypt
+from django_pgjobs.parsing import parse_id
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing import parse_id
 from tests.app.jobs import noop
 from tests.app.tasks import task
 

@@ -99,7 +99,6 @@ STORED_AS = {
     "handler.results": "definitions.attempts.results",
     "operations.actions.erasure": "administration.operations.erasure",
     "operations.filters:UnsuccessfulFilter": "administration.filters",
-    "utils.parsing.tenants": "parsing.tenants",
 }
 
 
@@ -132,7 +131,7 @@ def test_a_pickled_handle_keeps_its_slots():
     assert {"_outcome", "_state"} <= set(dir(django_pgjobs.EnqueuedJob))
 
 
-@pytest.mark.parametrize("path", [*PICKLED, "utils.parsing.tenants:HashedTenant"])
+@pytest.mark.parametrize("path", [*PICKLED, "parsing.tenants:HashedTenant"])
 def test_a_pickle_finds_its_class(path):
     assert load(stored_path(path)) is load(path)
 

@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs import Limit
 from django_pgjobs.fields import IntervalField
-from django_pgjobs.utils.parsing import parse_duration, parse_size
+from django_pgjobs.parsing import parse_duration, parse_size
 
 
 @pytest.mark.parametrize("traps", [[], [decimal.Inexact, decimal.FloatOperation]])

@@ -21,9 +21,9 @@ from ...operations.access.actors import actor_name, has_permission
 from ...operations.access.tenants import tenant_scope
 from ...operations.bulk.work import count_recent_outcomes
 from ...operations.tenant_names import find_tenant_id, replace_hashed_ids
+from ...parsing.tenants import may_be_hash
 from ...shards import on_shard
 from ...store.operations.redrives import OutcomeCounts
-from ...utils.parsing.tenants import may_be_hash
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin

@@ -11,7 +11,7 @@ from django import forms
 from ...definitions.definition import JobDefinition
 from ...monitoring.durations import local_time
 from ...operations.typed_tenants import read_tenant
-from ...utils.parsing import ParseError, parse_datetime, parse_duration, parse_integer
+from ...parsing import ParseError, parse_datetime, parse_duration, parse_integer
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 

@@ -16,7 +16,7 @@ from ...operations.actions import validate_job_ids
 from ...operations.actions.moves import check_destination
 from ...operations.bulk import Pace
 from ...operations.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ...utils.parsing import ParseError, parse_datetime, parse_decimal
+from ...parsing import ParseError, parse_datetime, parse_decimal
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import BIGINT, is_storable, reason_field

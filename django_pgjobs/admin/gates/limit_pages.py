@@ -33,12 +33,12 @@ from ...operations.actions.limit_keys import find_limit_declarations
 from ...operations.actions.limits import CHANGE_LIMIT
 from ...operations.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...operations.typed_keys import read_keys
+from ...parsing import ParseError
+from ...parsing.tenants import hash_text_key
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
-from ...utils.parsing import ParseError
-from ...utils.parsing.tenants import hash_text_key
 from ...utils.translation import gettext as _
 from ..common.base import ListPage, may_see_payloads
 from ..common.charts import Sparkline, sparkline

@@ -18,7 +18,7 @@ from ...operations.access.tenants import tenant_scope
 from ...operations.actions.enqueueing import ENQUEUE_JOB, enqueue_job
 from ...operations.actions.queues import change_job_pause
 from ...operations.enqueue_notes import describe_input, warn_of_options, warn_of_start
-from ...utils.parsing.tenants import mark_key_unknown, with_entered_key
+from ...parsing.tenants import mark_key_unknown, with_entered_key
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field

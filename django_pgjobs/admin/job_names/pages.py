@@ -20,6 +20,19 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...definitions.retries import retry_duration
 from ...models import ActiveJob, CompletedJob
+from ...monitoring.job_figures import (
+    DAY,
+    WEEK,
+    Activity,
+    Change,
+    Figures,
+    Span,
+    read_activity,
+    read_changes,
+    read_deploys,
+    read_percentiles,
+    read_releases,
+)
 from ...operations.access.actors import has_permission
 from ...operations.access.tenants import tenant_scope
 from ...states import FINAL, SETTLE, JobStatus
@@ -34,21 +47,7 @@ from ..confirmations.bulk import MOVE
 from ..jobs.lists import WorkflowState
 from ..jobs.tables import hides_some_jobs, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
-from .figures import (
-    DAY,
-    WEEK,
-    Activity,
-    Change,
-    Figures,
-    Span,
-    UnfinishedCounts,
-    count_unfinished,
-    read_activity,
-    read_changes,
-    read_deploys,
-    read_percentiles,
-    read_releases,
-)
+from .unfinished import UnfinishedCounts, count_unfinished
 
 _PAGE_SIZE: Final = 100
 _RELEASES_AT_MOST: Final = 20

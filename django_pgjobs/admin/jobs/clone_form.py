@@ -20,7 +20,7 @@ from ...definitions.privacy.masking import REDACTED, mask_arguments
 from ...definitions.registry import registry
 from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
 from ...models.jobs import BaseJob
-from ...utils.parsing import ParseError
+from ...parsing import ParseError
 from ...utils.translation import gettext as _
 from ..common.fields import without_signature
 

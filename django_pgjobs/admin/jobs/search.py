@@ -34,10 +34,10 @@ from django.utils import timezone
 from ...models import CompletedJob, JobAttempt
 from ...operations.job_names import with_former_names
 from ...operations.typed_tenants import read_tenant
+from ...parsing import ParseError, parse_datetime, parse_id, parse_ids
 from ...schema.job_meta import SCHEDULE, TASK_ID
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
-from ...utils.parsing import ParseError, parse_datetime, parse_id, parse_ids
 from ...utils.translation import gettext as _
 from ..common.base import BIGINT, is_storable
 from ..common.markup import format_local_time

@@ -34,8 +34,8 @@ from ...arguments.payloads import stored_forms
 from ...arguments.task_arguments import ARGS, KWARGS
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...definitions.registry import registry
+from ...parsing import ParseError, parse_date, parse_datetime, parse_time
 from ...schema.job_meta import TASK_ID
-from ...utils.parsing import ParseError, parse_date, parse_datetime, parse_time
 from ..common.base import is_storable
 
 #: The types that a payload stores as text, such as ``{"$uuid": "…"}``.

@@ -15,7 +15,7 @@ from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
 from ...operations.access.tenants import tenant_scope
 from ...operations.tenant_names import find_tenant_id
-from ...utils.parsing.suggestions import nearest
+from ...parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url

@@ -13,6 +13,7 @@ from typing import Any, Final
 from django.http import HttpRequest
 
 from ...conf import get_connection
+from ...monitoring.job_figures import HOUR, WEEK, Span, read_week
 from ...monitoring.status.health import HealthData
 from ...monitoring.status.problems import COUNT_AT_MOST
 from ...operations.access.actors import has_permission
@@ -23,7 +24,6 @@ from ...store.monitoring.totals import count_by_state
 from ..common.charts import Chart, chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.timeouts import cached_with_timeout
-from ..job_names.figures import HOUR, WEEK, Span, read_week
 from ..jobs.counts import Count
 from ..jobs.lists import ALWAYS_SHOWN, LISTS_BY_STATE
 

@@ -24,6 +24,7 @@ from django.utils.translation import get_language
 
 from ...conf import get_connection, get_settings
 from ...monitoring.database.findings import format_number
+from ...monitoring.job_figures import DAY, HOUR, WEEK
 from ...monitoring.status.causes import rank
 from ...monitoring.status.disruptions import find_write_problem
 from ...monitoring.status.health import HealthData, read_problems_of_tenants
@@ -47,7 +48,6 @@ from ..common.shards import ask_available_shards, shard_down_message, shard_of_p
 from ..common.tenancy import visible_tenant_labels
 from ..common.timeouts import cached_with_timeout, with_timeout
 from ..errors import read_recent_errors
-from ..job_names.figures import DAY, HOUR, WEEK
 from ..jobs.lists import WorkflowState
 from ..queues.rows import QueueFigures, queue_rows, read_figures
 from . import holds

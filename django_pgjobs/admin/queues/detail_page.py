@@ -15,6 +15,7 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
+from ...monitoring.job_figures import HOUR
 from ...monitoring.status.health import read_queue_states
 from ...monitoring.tenant_keys import read_tenant_labels
 from ...operations.access.actors import display_actor_name, has_permission
@@ -27,7 +28,6 @@ from ..common.base import may_see_payloads
 from ..common.charts import Chart, chart_of_counts
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
-from ..job_names.figures import HOUR
 from ..jobs.facts import find_usual_times
 from ..overview.hosts import Slots, worker_slots, workers_with_liveness
 from .rows import QueueRow, queue_row, read_figures

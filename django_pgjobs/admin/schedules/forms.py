@@ -26,6 +26,7 @@ from ...cron.dates import in_utc, read_date
 from ...cron.day_fields import refuse_ambiguous_days
 from ...cron.fields import CronError
 from ...cron.intervals import read_interval
+from ...cron.policies import Overlap
 from ...cron.timetables import get_zone, read_timing
 from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.privacy.encryption import encrypt_arguments, encrypted_names, upcast_arguments
@@ -54,11 +55,10 @@ from ...operations.schedules.schedule_columns import (
     route_schedule,
 )
 from ...operations.schedules.upcoming import local_dates
-from ...policies import Overlap
+from ...parsing import ParseError, parse_date, parse_datetime, parse_time_zone
+from ...parsing.tenants import with_entered_key
 from ...producer.guards.secrets import warn_if_arguments_look_secret
 from ...producer.options import to_model_datetime
-from ...utils.parsing import ParseError, parse_date, parse_datetime, parse_time_zone
-from ...utils.parsing.tenants import with_entered_key
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.fields import ShortDurationField, without_signature

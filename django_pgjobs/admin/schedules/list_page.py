@@ -21,6 +21,7 @@ from django.utils import timezone
 from django.utils.formats import date_format
 
 from ...conf import get_connection
+from ...cron.policies import NEVER
 from ...exceptions import InvalidSchedule
 from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule
 from ...monitoring.durations import local_time
@@ -29,7 +30,6 @@ from ...operations.actions import schedules
 from ...operations.schedules.schedule_warnings import list_schedule_warnings
 from ...operations.schedules.upcoming import is_active, list_upcoming
 from ...operations.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
-from ...policies import NEVER
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.monitoring.lists import RunRow, list_runs

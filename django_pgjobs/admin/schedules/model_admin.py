@@ -18,14 +18,14 @@ from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
 from ...conf import get_connection
+from ...cron.policies import Overlap
 from ...definitions.registry import registry
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...monitoring.durations import duration, local_time
 from ...operations.access.actors import User, has_permission
-from ...policies import Overlap
+from ...parsing.durations import find_capital_m
 from ...states import FINAL, JobStatus
-from ...utils.parsing.durations import find_capital_m
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy, ngettext
 from ..common.base import ConfigAdmin, ListPage, may_see_payloads

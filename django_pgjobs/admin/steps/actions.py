@@ -17,8 +17,8 @@ from ...monitoring.jobs.steps import steps_of
 from ...operations.access.actors import User
 from ...operations.actions import REDRIVE_JOB
 from ...operations.actions.steps import MESSAGE_JOB, redrive_from_step, send_message
+from ...parsing import ParseError
 from ...states import JobStatus
-from ...utils.parsing import ParseError
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..common.base import ExtraPagesAdmin, reason_field

@@ -12,9 +12,9 @@ from asgiref.sync import async_to_sync
 
 from ...exceptions import InvalidHandler, InvalidOption
 from ...handler.context import JobContext
+from ...parsing import Duration, ParseError, parse_duration
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import Job
-from ...utils.parsing import Duration, ParseError, parse_duration
 
 P = ParamSpec("P")
 R = TypeVar("R")

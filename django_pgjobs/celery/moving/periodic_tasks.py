@@ -34,9 +34,9 @@ from ...models import CronSchedule
 from ...operations.actions.schedules import pause_schedule, put_schedule
 from ...operations.schedules.duplicates import ScheduledWork, list_declared
 from ...operations.schedules.schedule_columns import find_schedule
+from ...parsing import short_repr
 from ...producer.jobs import JobRequest
 from ...producer.options import EnqueueOptions
-from ...utils.parsing import short_repr
 from .calls import naive_as_utc
 
 #: Celery beat adds this task itself, to delete old results.

@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from ...outcomes import Snooze
-from ...utils.parsing import Duration, parse_retry_after, plain, short_repr
+from ...parsing import Duration, parse_retry_after, plain, short_repr
 from .limits import Limit
 
 _DEFAULT_DELAY: Final = timedelta(seconds=30)

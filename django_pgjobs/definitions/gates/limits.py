@@ -10,10 +10,10 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
+from ...parsing import make_plain, short_repr
 from ...schema.gate_names import LIMIT
 from ...store.gates import admission
 from ...utils.decimals import own_arithmetic
-from ...utils.parsing import make_plain, short_repr
 from .keys import decoded, normalize_names, shared_key
 
 _MAX_INTEGER: Final = 2**31 - 1

@@ -7,8 +7,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from ...conf import LONGEST_DURATION
+from ...parsing import short_repr
 from ...store import job_rows
-from ...utils.parsing import short_repr
 from .keys import normalize_names
 
 if TYPE_CHECKING:

@@ -14,10 +14,10 @@ from ...arguments.generated import check_scheduled
 from ...arguments.inputs import from_schedule
 from ...arguments.payloads import describe_invalid_arguments, encode_payload
 from ...cron import dates, fields, intervals, timetables
+from ...cron.policies import CatchUp, Overlap
 from ...exceptions import InvalidPayload, InvalidSchedule
-from ...policies import CatchUp, Overlap
-from ...utils.parsing import convert_durations, make_plain
-from ...utils.parsing.tenants import tenant_id_with_key, tenant_problems
+from ...parsing import convert_durations, make_plain
+from ...parsing.tenants import tenant_id_with_key, tenant_problems
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from ..tenancy.arguments import tenant_of_arguments
 

@@ -10,9 +10,9 @@ from uuid import UUID
 from ...arguments.codec import Typed
 from ...arguments.signatures import parameter_annotation
 from ...exceptions import InvalidPayload
-from ...utils.parsing import plain, short_repr
-from ...utils.parsing.suggestions import suggest
-from ...utils.parsing.tenants import UUID_TEXT, HashedTenant, tenant_id_with_key, tenant_problems
+from ...parsing import plain, short_repr
+from ...parsing.suggestions import suggest
+from ...parsing.tenants import UUID_TEXT, HashedTenant, tenant_id_with_key, tenant_problems
 
 if TYPE_CHECKING:
     from ..definition import JobDefinition

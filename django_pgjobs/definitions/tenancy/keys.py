@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any
 from ...arguments.payloads import encode
 from ...conf import get_settings
 from ...exceptions import TenantKeyUnknown
-from ...schema.job_meta import TENANT_KEY, parse_meta, read_meta_entry
-from ...store.connections.blocking import read_outside_event_loop
-from ...utils.parsing.tenants import (
+from ...parsing.tenants import (
     HashedTenant,
     TenantKey,
     may_be_hash,
     stored_key,
     with_stored_key,
 )
+from ...schema.job_meta import TENANT_KEY, parse_meta, read_meta_entry
+from ...store.connections.blocking import read_outside_event_loop
 from .model import find_keys, find_name_source, is_model
 
 if TYPE_CHECKING:

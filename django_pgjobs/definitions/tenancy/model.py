@@ -16,7 +16,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import models
 
 from ...conf import find_function
-from ...utils.parsing.tenants import tenant_number
+from ...parsing.tenants import tenant_number
 
 #: The most keys that are read from the model.
 _KEYS_AT_MOST: Final = 100_000

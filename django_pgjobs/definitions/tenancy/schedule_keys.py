@@ -13,8 +13,8 @@ from typing import Any
 
 from django.db import connections
 
+from ...parsing.tenants import stored_key
 from ...store import schedules
-from ...utils.parsing.tenants import stored_key
 from ..registry import registry
 from .keys import key_to_store
 

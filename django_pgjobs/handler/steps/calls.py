@@ -62,10 +62,10 @@ from ...outcomes import (
     raise_if_outcome,
     without_group,
 )
+from ...parsing import short_repr
 from ...store.connections.outages import find_failed_connection, is_unavailable
 from ...store.migrations import find_missing_migration
 from ...store.steps.step_rows import Step
-from ...utils.parsing import short_repr
 from ..errors import class_path, error_chain
 from ..free_retries import SHUTDOWN, minimum_retry_delay, next_free_retry
 from ..shutdowns import is_caused_by_shutdown, wait_for_stop_signal

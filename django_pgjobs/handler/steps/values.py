@@ -20,7 +20,7 @@ from ...conf import get_settings
 from ...definitions.privacy.encryption import ENCRYPTED_MARK, decrypt_arguments, encrypt_arguments
 from ...definitions.registry import registry
 from ...definitions.validation import MAX_NAME_BYTES, is_text
-from ...utils.parsing import short_repr
+from ...parsing import short_repr
 
 #: The result of a step whose failure is recorded. It only looks like an encrypted value.
 FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'

@@ -25,6 +25,14 @@ from psycopg.errors import LockNotAvailable
 from ...arguments.payloads import encode
 from ...conf import LONGEST_DURATION, get_settings
 from ...exceptions import EncryptionKeyMissing, ShardUnavailable, StepError
+from ...parsing import (
+    Duration,
+    ParseError,
+    parse_datetime,
+    parse_duration,
+    parse_id,
+    short_repr,
+)
 from ...shards import ask_for
 from ...states import JobStatus
 from ...store.gates.dependencies import EndedParent
@@ -41,14 +49,6 @@ from ...store.steps.step_rows import (
     wait_for_streams,
 )
 from ...utils.clock_lead import clock_lead
-from ...utils.parsing import (
-    Duration,
-    ParseError,
-    parse_datetime,
-    parse_duration,
-    parse_id,
-    short_repr,
-)
 from ..results import decode_child, decode_parent, with_key_orders
 from .journal import MAX_BYTES, Journal
 from .records import Records

@@ -21,7 +21,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ...cron.dates import ScheduleTimes, read_schedule_times
-from ...policies import NEVER, ON_TIME, CatchUp, Overlap
+from ...cron.policies import NEVER, ON_TIME, CatchUp, Overlap
 from ...store.schedules import DueSchedule
 
 #: A schedule fires at most once a second, so the last minute has at most 60 scheduled times.

@@ -10,8 +10,8 @@ import psycopg
 
 from ... import signals
 from ...cron.dates import read_schedule_times
+from ...cron.policies import NEVER, ON_TIME
 from ...exceptions import InvalidSchedule
-from ...policies import NEVER, ON_TIME
 from ...store.schedules import (
     LateSchedule,
     UnplannedSchedule,

@@ -22,12 +22,12 @@ from typing import Any, Final
 import psycopg
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ...cron.policies import Overlap
 from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
 from ...definitions.schedules.declaration import Schedule
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...exceptions import InvalidSchedule
-from ...policies import Overlap
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.keys.restarts import failure_dependency, meta_with_predecessor
 from ...store.enqueue import find_declaration, wake_workers

@@ -17,6 +17,7 @@ from ...monitoring.database.doctor import INCOMPLETE, as_dict, examine, examine_
 from ...monitoring.database.findings import Check, Finding
 from ...monitoring.database.schema import first_line, require_usable_schema
 from ...monitoring.status.disruptions import check_writes
+from ...parsing.suggestions import suggest
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.maintenance.database_state import (
     DatabaseState,
@@ -25,7 +26,6 @@ from ...store.maintenance.database_state import (
     inspect_tables,
 )
 from ...store.monitoring.server import has_citus
-from ...utils.parsing.suggestions import suggest
 from ..options import Many
 from ..shard_command import ShardCommand
 

@@ -14,8 +14,8 @@ from ...exceptions import OperationError
 from ...models import JobWorker
 from ...monitoring.database.schema import require_schema
 from ...operations.actions.workers import drain_worker, resume_worker
+from ...parsing.suggestions import suggest
 from ...store.monitoring.lists import WorkerRow, list_workers
-from ...utils.parsing.suggestions import suggest
 from ...utils.terminal import note_progress
 from ..arguments import add_reason_option
 from ..interaction import shell_user, showing_progress

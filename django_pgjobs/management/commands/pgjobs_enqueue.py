@@ -23,8 +23,8 @@ from ...exceptions import InvalidPayload, UndecodablePayload
 from ...operations.actions.enqueueing import enqueue_job
 from ...operations.enqueue_notes import describe_input, warn_of_options
 from ...operations.job_names import load_job
-from ...utils.parsing import ParseError, short_repr
-from ...utils.parsing.tenants import HashedTenant, tenant_id_with_key, with_entered_key
+from ...parsing import ParseError, short_repr
+from ...parsing.tenants import HashedTenant, tenant_id_with_key, with_entered_key
 from ..arguments import add_reason_option, future, integer, tenant
 from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job

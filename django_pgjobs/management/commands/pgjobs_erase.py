@@ -26,14 +26,19 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...monitoring.database.schema import require_schema
 from ...operations.actions.erasure import Erasure, ErasurePreview, Person, erase, preview
+from ...operations.actions.erasure_list import (
+    ErasureList,
+    ListReview,
+    find_lines_to_check,
+    parse_erasure_list,
+)
 from ...operations.actions.reasons import check_reason
 from ...operations.actions.tenant_erasure import erase_tenant, preview_tenant
 from ...operations.privacy.blanks import find_blanks, is_blank_tag
 from ...operations.privacy.task_search import task_parameter_names
-from ...utils.parsing import ParseError, parse_integer, parse_list
-from ...utils.parsing.suggestions import nearest
+from ...parsing import ParseError, parse_integer, parse_list
+from ...parsing.suggestions import nearest
 from ..arguments import tenant
-from ..erasure_list import ErasureList, ListReview, find_lines_to_check, parse_erasure_list
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards

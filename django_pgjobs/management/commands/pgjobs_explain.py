@@ -12,9 +12,9 @@ from django.core.management.base import CommandError
 from ...conf import get_settings
 from ...monitoring.database.plans import Verdict, judge_statements
 from ...monitoring.database.schema import require_schema
+from ...parsing.suggestions import suggest
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.monitoring.explain import psql_scripts
-from ...utils.parsing.suggestions import suggest
 from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand

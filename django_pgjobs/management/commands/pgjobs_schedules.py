@@ -32,9 +32,9 @@ from ...operations.schedules.schedule_warnings import list_schedule_warnings
 from ...operations.schedules.upcoming import is_active, list_upcoming, local_dates
 from ...operations.schedules.waiting_runs import list_waiting_runs
 from ...operations.tenant_names import format_tenant
+from ...parsing import parse_list
+from ...parsing.suggestions import nearest
 from ...shards import ask_each
-from ...utils.parsing import parse_list
-from ...utils.parsing.suggestions import nearest
 from ..arguments import Tenants, add_reason_option, integer, tenant
 from ..interaction import add_no_input_option, shell_user
 from ..job_selection import check_tenant_keyword

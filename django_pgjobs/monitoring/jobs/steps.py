@@ -18,8 +18,8 @@ from django.db.models.lookups import IsNull
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
 from ...models.steps import JobMessage, JobStep, current_waits
+from ...parsing.suggestions import find_misspelled
 from ...states import JobStatus
-from ...utils.parsing.suggestions import find_misspelled
 from ...utils.translation import gettext as _
 from ...utils.translation import gettext_lazy
 from ..status.stalls import describe_misnamed

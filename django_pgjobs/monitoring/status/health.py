@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 
 from ...conf import PgJobsSettings, get_settings
-from ...policies import ON_TIME
+from ...cron.policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
 from ...states import EXPIRED_FINGERPRINT
 from ...store.execute import Executor

@@ -13,12 +13,12 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
+from ...parsing.suggestions import nearest
 from ...states import EXPIRED_FINGERPRINT
 from ...store.execute import Executor
 from ...store.gates.cancelled_batches import find_cancelled_batches
 from ...store.monitoring import undone
 from ...store.monitoring.queues import DEFAULT_TARGET_WAIT, QueueState
-from ...utils.parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..jobs.redrives import warn_of_order

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ...operations.tenant_names import find_hashed_ids
-from ...utils.parsing.tenants import may_be_hash
+from ...parsing.tenants import may_be_hash
 from .health import HealthData
 from .problems import Problem
 

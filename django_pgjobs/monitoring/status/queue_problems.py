@@ -11,9 +11,9 @@ from datetime import timedelta
 from typing import Final
 
 from ...definitions.registry import registry
+from ...parsing.suggestions import nearest
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.workers import Vitals
-from ...utils.parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration

@@ -17,11 +17,11 @@ from datetime import datetime
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
+from ...parsing.suggestions import find_misspelled
 from ...schema.gate_names import GROUP
 from ...store.execute import Executor
 from ...store.monitoring import undone
 from ...store.monitoring.stuck import Blocker, list_blockers
-from ...utils.parsing.suggestions import find_misspelled
 from ...utils.translation import gettext as _
 from ...utils.translation import ngettext
 from ..durations import duration

@@ -47,7 +47,9 @@ ROW_RULES: Final = {
 
 def read_grants(process: str) -> list[str]:
     """Return the statements of ``grants.sql`` for the role of a process."""
-    text = files("django_pgjobs").joinpath("management/grants.sql").read_text(encoding="utf-8")
+    text = (
+        files("django_pgjobs").joinpath("operations/access/grants.sql").read_text(encoding="utf-8")
+    )
     return [line for line in text.splitlines() if line.endswith(f'TO :"{process}";')]
 
 

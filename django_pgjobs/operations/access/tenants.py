@@ -25,7 +25,7 @@ from django.db import models
 
 from ...conf import find_function, get_settings
 from ...definitions.tenancy.arguments import tenant_of_arguments
-from ...utils.parsing.tenants import plain_tenant
+from ...parsing.tenants import plain_tenant
 from .system_actors import SystemActor
 
 if TYPE_CHECKING:

@@ -22,6 +22,7 @@ from ...exceptions import (
 )
 from ...handler.locales import override_locale
 from ...models.jobs import ActiveJob, CompletedJob, find_job
+from ...parsing.tenants import with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, carried_columns
@@ -29,7 +30,6 @@ from ...schema.job_meta import DATA, SAFE_TEXT, TAGS, TENANT_KEY
 from ...schema.mail_names import is_sent_email
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
-from ...utils.parsing.tenants import with_stored_key
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import may_access_tenant

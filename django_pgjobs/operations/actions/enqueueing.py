@@ -13,12 +13,12 @@ from ...definitions.definition import JobDefinition
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, OperationError
 from ...handler.locales import override_locale
+from ...parsing.tenants import tenant_id_with_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue
 from ...producer.options import EnqueueOptions
 from ...producer.tenants import default_tenant
 from ...shards import on_shard, shard_for
-from ...utils.parsing.tenants import tenant_id_with_key
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import find_forbidden_tenant, may_access_tenant

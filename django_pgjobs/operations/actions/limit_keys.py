@@ -24,13 +24,13 @@ from ...definitions.gates.limits import Limit
 from ...definitions.registry import registry
 from ...exceptions import InvalidPayload, OperationError
 from ...models.internal import LimitOverride, LimitUse
+from ...parsing.suggestions import suggest
+from ...parsing.tenants import plain_tenant, tenant_problems
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.gates.unblocking import GATES_AT_MOST
 from ...schema.gate_names import EXHAUSTED, LIMIT
 from ...store.gates.overrides import may_override_keys
 from ...store.gates.unblocking import list_blocked_gates
-from ...utils.parsing.suggestions import suggest
-from ...utils.parsing.tenants import plain_tenant, tenant_problems
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_all_shards

@@ -13,10 +13,10 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import Limit
 from ...models.internal import LimitUse
+from ...parsing import plain
+from ...parsing.suggestions import suggest
 from ...schema.gate_names import EXHAUSTED
 from ...store.gates.admission import declare_limits
-from ...utils.parsing import plain
-from ...utils.parsing.suggestions import suggest
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_accept

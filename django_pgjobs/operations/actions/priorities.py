@@ -11,9 +11,9 @@ from ...conf import get_connection
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
 from ...models import ActiveJob
+from ...parsing import plain
 from ...store.execute import JobId
 from ...store.operations.administer import AffectedJob, prioritize_jobs
-from ...utils.parsing import plain
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs

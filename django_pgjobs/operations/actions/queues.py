@@ -17,9 +17,9 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...models.job_names import JobPause
+from ...parsing import Duration, ParseError, parse_duration
 from ...producer.waking import wake_queues
 from ...store.operations.pauses import read_job_pauses, release_resumed_jobs
-from ...utils.parsing import Duration, ParseError, parse_duration
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_all_shards

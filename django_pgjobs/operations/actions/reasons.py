@@ -6,7 +6,7 @@ from typing import Final
 
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
-from ...utils.parsing import plain_label, short_repr
+from ...parsing import plain_label, short_repr
 from ..access.actors import Actor, actor_name
 
 _REASON_BYTES: Final = 10_000

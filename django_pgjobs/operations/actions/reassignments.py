@@ -28,6 +28,7 @@ from ...definitions.tenancy.keys import key_to_store
 from ...exceptions import AttemptError, EnqueueError, OperationError
 from ...models import ActiveJob, CompletedJob
 from ...models.internal import JobKey
+from ...parsing.tenants import Tenant, plain_tenant
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
@@ -39,7 +40,6 @@ from ...store.execute import JobId
 from ...store.operations.administer import FoundForMove
 from ...store.operations.reassignments import Reassignment, check_reassignments, reassign_jobs
 from ...store.shards.ids import list_held_tenants
-from ...utils.parsing.tenants import Tenant, plain_tenant
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import filter_by_tenants, may_access_tenant, tenant_scope

@@ -27,6 +27,7 @@ from ...conf import get_connection
 from ...exceptions import DependencyNotMet
 from ...handler.context import running_job
 from ...handler.errors import class_path
+from ...parsing import plain
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
@@ -45,7 +46,6 @@ from ...store.gates.dependencies import (
 from ...store.gates.hooks import withdraw_hooks
 from ...store.operations.administer import Cause, cancel_jobs, limit_lock_wait
 from ...store.operations.redrives import RedrivenJob, redrive_jobs
-from ...utils.parsing import plain
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs

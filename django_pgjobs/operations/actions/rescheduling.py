@@ -14,13 +14,13 @@ from ...conf import get_connection, get_settings
 from ...exceptions import InvalidOption, OperationError
 from ...models import ActiveJob
 from ...models.steps import current_waits, is_waiting
+from ...parsing import Duration
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.options import EnqueueOptions, to_stored_time
 from ...producer.waking import wake_queues
 from ...store.execute import JobId
 from ...store.operations.administer import AffectedJob, RescheduledJob, reschedule_jobs
 from ...store.steps.step_rows import resume_jobs
-from ...utils.parsing import Duration
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs

@@ -22,6 +22,7 @@ from ...adapters.task_objects import Task, get_task_definition, is_task
 from ...arguments.payloads import encode
 from ...conf import get_connection, get_settings, get_shards
 from ...cron.day_fields import refuse_ambiguous_days
+from ...cron.policies import ON_TIME, Overlap
 from ...cron.timetables import IntervalTimetable, read_timetable
 from ...definitions.declarations import apply_declaration
 from ...definitions.definition import JobDefinition, is_text
@@ -43,7 +44,8 @@ from ...exceptions import (
     ScheduleNotFound,
 )
 from ...models import CronSchedule
-from ...policies import ON_TIME, Overlap
+from ...parsing import plain
+from ...parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ...producer.jobs import Job
 from ...producer.keys.former_names import job_aliases_json
 from ...producer.tenants import default_tenant
@@ -54,8 +56,6 @@ from ...store.enqueue import find_declaration
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ...store.shards.ids import list_held_tenants
-from ...utils.parsing import plain
-from ...utils.parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..access.tenants import (

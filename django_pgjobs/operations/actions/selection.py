@@ -17,6 +17,7 @@ from django.db.models import QuerySet
 
 from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
+from ...parsing import from_numpy
 from ...shards import noting_outage, selected_shards
 from ...store.execute import JobId
 from ...store.operations.administer import (
@@ -26,7 +27,6 @@ from ...store.operations.administer import (
     RescheduledJob,
     find_chosen_jobs,
 )
-from ...utils.parsing import from_numpy
 from ..access.actors import Actor
 from ..access.tenants import tenant_scope
 from ..all_shards import is_id, on_all_shards

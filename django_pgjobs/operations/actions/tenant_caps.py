@@ -18,10 +18,10 @@ from django.db import transaction
 from ...conf import get_connection, get_settings, get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, TenantConfig
+from ...parsing import plain, short_repr
+from ...parsing.tenants import Tenant
 from ...shards import ask_each, shard_of_tenant
 from ...store.shards.ids import list_held_tenants
-from ...utils.parsing import plain, short_repr
-from ...utils.parsing.tenants import Tenant
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..tenant_inputs import resolve_tenant

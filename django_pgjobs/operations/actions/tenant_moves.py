@@ -33,14 +33,14 @@ from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
 from ...conf import get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
+from ...parsing import convert_durations
+from ...parsing.tenants import plain_tenant, tenant_problems
 from ...shards import on_shard, shard_of_tenant
 from ...store.maintenance.restores import advance_sequence
 from ...store.operations.administer import limit_lock_wait
 from ...store.operations.pauses import read_job_pauses
 from ...store.shards import moves
 from ...store.shards.ids import find_known_ids
-from ...utils.parsing import convert_durations
-from ...utils.parsing.tenants import plain_tenant, tenant_problems
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import may_access_tenant

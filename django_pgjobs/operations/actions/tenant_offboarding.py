@@ -20,11 +20,11 @@ from ...conf import get_connection, get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, Quota, TenantConfig
 from ...models.internal import JobDependency
+from ...parsing.tenants import Tenant
 from ...shards import ask_each, on_shard
 from ...states import SETTLE
 from ...store.execute import JobId
 from ...store.operations.redrives import mark_offboarded
-from ...utils.parsing.tenants import Tenant
 from ...utils.terminal import note_progress
 from ..access.actors import Actor, require
 from ..access.visibility import require_all_rows

@@ -11,8 +11,8 @@ from datetime import timedelta
 from typing import Final
 
 from ...exceptions import OperationError
+from ...parsing import make_plain
 from ...store.operations.redrives import OutcomeCounts
-from ...utils.parsing import make_plain
 from ..actions.selection import BATCH
 
 #: A batch has at most this many seconds' worth of jobs, even if maintenance was down for an hour.

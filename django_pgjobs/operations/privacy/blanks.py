@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from ...utils.parsing import plain_label
+from ...parsing import plain_label
 
 #: An f-string turns a missing value into "None". Other spellings, such as "NONE", may be names.
 _BLANK: Final = re.compile(r"(?:None|\s)*")

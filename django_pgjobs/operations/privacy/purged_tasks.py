@@ -19,6 +19,7 @@ from ...conf import get_connection
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
 from ...models import ActiveJob, CompletedJob
+from ...parsing.tenants import mark_key_unknown
 from ...producer.enqueueing import new_job
 from ...producer.inserting import insert_jobs
 from ...producer.options import EnqueueOptions
@@ -26,7 +27,6 @@ from ...schema.job_meta import TASK_ID
 from ...states import SETTLE, SETTLE_QUEUE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
-from ...utils.parsing.tenants import mark_key_unknown
 from .erased_tasks import task_outline
 
 

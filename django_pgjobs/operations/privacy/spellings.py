@@ -21,8 +21,8 @@ from uuid import UUID
 from ...arguments.codec import ARRAY_TAGS, TYPED, split_tag, untagged
 from ...arguments.payloads import decode_stored, encode_value
 from ...exceptions import UndecodablePayload
-from ...utils.parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
-from ...utils.parsing.errors import clean_text
+from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
+from ...parsing.errors import clean_text
 from .blanks import has_empty_collection
 from .name_marks import find_core, has_same_core, with_plain_marks
 

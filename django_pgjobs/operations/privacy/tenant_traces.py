@@ -16,11 +16,11 @@ from ...definitions.gates.keys import split_key
 from ...models import ActiveJob, AuditEntry, CompletedJob, JobBatch
 from ...models.internal import BatchOutcome, GateChange, JobDependency, JobKey, JobPlace
 from ...models.steps import JobStep
+from ...parsing.tenants import tenant_number
 from ...schema.gate_names import GROUP, SCHEDULE
 from ...schema.job_data import ERASED_RESULT, location_for_table
 from ...store.execute import JobId
 from ...store.gates.overrides import may_override_keys
-from ...utils.parsing.tenants import tenant_number
 from .task_search import PAGE_SIZE
 
 #: The tables with the keys of limits and circuit breakers, which have a column such as ``gate``.

@@ -22,7 +22,7 @@ from ...definitions.privacy.encryption import upcast_arguments
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
 from ...models import CronSchedule
-from ...utils.parsing.suggestions import nearest
+from ...parsing.suggestions import nearest
 from ...utils.translation import gettext as _
 from ..tenant_names import read_stored_uuids
 from .duplicates import ScheduledWork, list_declared

@@ -25,14 +25,14 @@ from ...definitions.tenancy.keys import resolve_tenant_key
 from ...exceptions import JobNotFound
 from ...handler.progress import JobProgress
 from ...handler.results import raise_if_misfit
+from ...parsing import Duration, ParseError, parse_id, short_repr
+from ...parsing.tenants import TenantKey
 from ...shards import on_shard_of
 from ...states import FINAL, JobStatus
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.gates.batches import count_batch
 from ...store.gates.dependencies import BatchProgress
-from ...utils.parsing import Duration, ParseError, parse_id, short_repr
-from ...utils.parsing.tenants import TenantKey
 from ..guards.mistakes import sync_only
 from ..web_requests import note_unfinished
 from .following import BaseEnqueuedJob

@@ -29,10 +29,10 @@ from ...exceptions import ShardUnavailable
 from ...handler.context import running_job
 from ...handler.encryption import DECRYPTION_ERRORS
 from ...handler.persistence import is_in_transaction
+from ...parsing import Duration
 from ...shards import on_shard
 from ...store.connections.outages import find_failed_connection, is_unavailable
 from ...store.execute import JobId
-from ...utils.parsing import Duration
 from ..guards.mistakes import sync_only
 from ..guards.row_security import find_tenant_settings, reading_as
 from .output import JobOutput, Reader, find_output, parse_position

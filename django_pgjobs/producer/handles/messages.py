@@ -17,10 +17,10 @@ from ...handler.steps.values import (
     job_may_have_secrets,
     name_problem,
 )
+from ...parsing import from_numpy, short_repr
 from ...shards import ask_for, on_shard
 from ...store.steps.messages import Recipient, find_dead_recipient, find_recipient, insert_message
 from ...store.steps.step_rows import resume_jobs
-from ...utils.parsing import from_numpy, short_repr
 from ..transactions import check_transactions
 from ..waking import wake_queues
 

@@ -14,8 +14,8 @@ from django.db.transaction import TransactionManagementError
 
 from ...exceptions import JobNotFound
 from ...handler.context import running_job
+from ...parsing import Duration, parse_duration
 from ...shards import ask_for
-from ...utils.parsing import Duration, parse_duration
 
 T = TypeVar("T")
 

@@ -11,11 +11,11 @@ from django.db.models import F
 
 from django_pgjobs import Backoff, operations
 from django_pgjobs.admin import CompletedJobAdmin
-from django_pgjobs.admin.job_names import figures
-from django_pgjobs.admin.job_names.figures import Figures
+from django_pgjobs.admin.job_names import unfinished
 from django_pgjobs.maintenance.statistics import MinutePruner
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.job_names import JobPause, JobPeriod
+from django_pgjobs.monitoring.job_figures import Figures
 from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, agree, messages_of, url
@@ -109,7 +109,7 @@ def test_names_that_are_no_longer_registered_are_listed(viewer):
 
 
 def test_counting_unfinished_jobs_stops(viewer, monkeypatch):
-    monkeypatch.setattr(figures, "_UNFINISHED_AT_MOST", 2)
+    monkeypatch.setattr(unfinished, "_UNFINISHED_AT_MOST", 2)
     factories.pending_jobs(3, job_name="tests.noop")
 
     page = viewer.get(url("activejob", "names")).context

@@ -9,10 +9,10 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.admin.common import timeouts
-from django_pgjobs.admin.job_names.figures import WEEK, Figures, Percentiles
 from django_pgjobs.conf.releases import checksum_packages, release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner
 from django_pgjobs.models.job_names import JobPeriod
+from django_pgjobs.monitoring.job_figures import WEEK, Figures, Percentiles
 from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute
 from tests import factories
 from tests.admin.conftest import url

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 import pytest
 from django.urls import reverse
 
+from django_pgjobs.cron.policies import NEVER
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.operations.schedules.upcoming import list_upcoming
-from django_pgjobs.policies import NEVER
 from tests import factories
 from tests.admin.conftest import change_schedule, url
 from tests.admin.forms import SCHEDULE, errors_of

@@ -8,9 +8,9 @@ from html import unescape
 
 import pytest
 
+from django_pgjobs.cron.policies import NEVER
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.operations import pause_schedule, resume_schedule
-from django_pgjobs.policies import NEVER
 from tests import factories
 from tests.admin.conftest import change_schedule, messages_of, url
 from tests.admin.forms import SCHEDULE

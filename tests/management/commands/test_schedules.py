@@ -10,11 +10,11 @@ from django.core.management import CommandError, call_command
 from django.db import connection, transaction
 
 from django_pgjobs.checks import check_schedules, check_stored_schedules
+from django_pgjobs.cron.policies import NEVER
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.operations import put_schedule
 from django_pgjobs.operations.schedules.declared_schedules import synchronize
-from django_pgjobs.policies import NEVER
 from tests import factories
 from tests.app.jobs import add
 

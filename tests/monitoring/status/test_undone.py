@@ -13,9 +13,9 @@ from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.monitoring.diagnosis import diagnose
 from django_pgjobs.monitoring.status import losses
 from django_pgjobs.monitoring.status.health import read_problems_of_tenants
+from django_pgjobs.parsing.suggestions import find_misspelled
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.utils.parsing.suggestions import find_misspelled
 from tests import factories
 from tests.app.jobs import noop
 from tests.monitoring.backlogs import (

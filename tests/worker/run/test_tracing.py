@@ -16,10 +16,9 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
-from django_pgjobs import enqueue_many, get_job
+from django_pgjobs import enqueue_many, get_job, tracing
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.handler import tracing
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import add, cancel, echo_async, fail_once, noop, snooze

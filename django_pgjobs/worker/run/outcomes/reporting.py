@@ -30,13 +30,13 @@ from ....definitions.tenancy.keys import read_stored_tenant_key
 from ....handler.context import StopReason, tell_to_stop
 from ....handler.privacy import has_redacted_arguments
 from ....outcomes import Retry
+from ....parsing.tenants import may_be_hash, with_stored_key
 from ....sentry import find_reporter
 from ....sentry.marks import IS_REPORTED
 from ....states import EXPECTED_FINGERPRINT, FAILURES, FINAL, JobStatus, Outcome
 from ....store.execute import WorkerId
 from ....store.finish.finishing import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ....store.maintenance.upkeep import ReapedAttempt
-from ....utils.parsing.tenants import may_be_hash, with_stored_key
 from ...attempts import Attempt
 from ...watchdog import run_in_thread
 from .masking import loggable_error

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.utils.parsing.suggestions import find_misspelled, nearest
+from django_pgjobs.parsing.suggestions import find_misspelled, nearest
 
 
 def test_the_options_of_other_queues_lead_to_ours():

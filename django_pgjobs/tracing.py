@@ -23,16 +23,16 @@ from opentelemetry import baggage, propagate, trace
 from opentelemetry.context import Context, attach, detach, get_current
 from opentelemetry.trace import Link, Span, SpanKind, Status, StatusCode
 
-from ..arguments.payloads import encode
-from ..conf import get_settings
-from ..definitions.privacy.encryption import has_encrypted
-from ..outcomes import Cancel, Snooze, find_suspension
-from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, TRACE, parse_meta
-from ..store.enqueue import NewJob
-from ..utils.observers import observed_by, observing
-from .chunks import ChunkedJob
-from .context import JobContext, claimed_meta
-from .privacy import is_private_attempt, is_private_job
+from .arguments.payloads import encode
+from .conf import get_settings
+from .definitions.privacy.encryption import has_encrypted
+from .handler.chunks import ChunkedJob
+from .handler.context import JobContext, claimed_meta
+from .handler.privacy import is_private_attempt, is_private_job
+from .outcomes import Cancel, Snooze, find_suspension
+from .schema.job_meta import BEGAN_AT, ENQUEUED_AT, TRACE, parse_meta
+from .store.enqueue import NewJob
+from .utils.observers import observed_by, observing
 
 _SYSTEM: Final = "django_pgjobs"
 _OBSERVER: Final = "The tracer"

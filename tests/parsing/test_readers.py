@@ -15,8 +15,8 @@ import time_machine
 from django.utils import dateformat, timezone, translation
 from django.utils.duration import duration_iso_string, duration_string
 
-from django_pgjobs.utils import parsing
-from django_pgjobs.utils.parsing import (
+from django_pgjobs import parsing
+from django_pgjobs.parsing import (
     ParseError,
     from_project_time,
     parse_boolean,

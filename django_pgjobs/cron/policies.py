@@ -7,7 +7,7 @@ from typing import Final
 
 from django.db import models
 
-from .utils.translation import gettext_lazy as _
+from ..utils.translation import gettext_lazy as _
 
 #: A scheduled time that is handled later than this counts as missed. It is longer than a leader
 #: failover, so the death of a maintenance process causes no missed runs.

@@ -25,14 +25,14 @@ from unicodedata import normalize
 
 from django.core.management.base import CommandError
 
-from ..conf import first_shard
-from ..exceptions import OperationError
-from ..operations.actions.erasure import Person, find_matches, find_selected
-from ..operations.privacy.addressees import find_addressees
-from ..operations.privacy.blanks import is_blank
-from ..operations.privacy.task_search import CELERY_RESULT
-from ..operations.privacy.texts import EMAIL_ADDRESS, Subject
-from ..shards import on_shard
+from ...conf import first_shard
+from ...exceptions import OperationError
+from ...shards import on_shard
+from ..privacy.addressees import find_addressees
+from ..privacy.blanks import is_blank
+from ..privacy.task_search import CELERY_RESULT
+from ..privacy.texts import EMAIL_ADDRESS, Subject
+from .erasure import Person, find_matches, find_selected
 
 #: What exports and people write in an empty cell.
 _PLACEHOLDER: Final = re.compile(

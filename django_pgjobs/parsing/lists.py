@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from ...adapters.task_objects import explain_other_backend, is_task_result, runs_as_job
-from ..result_ids import RESULT_ID
+from ..adapters.task_objects import explain_other_backend, is_task_result, runs_as_job
+from ..utils.result_ids import RESULT_ID
 from .errors import ParseError, clean_text, gettext_noop, unquote
 from .plain_values import from_numpy
 

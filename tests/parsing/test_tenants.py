@@ -12,7 +12,7 @@ from django.db.models import BigIntegerField
 from django_pgjobs import tenant_number
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import QueueConfig, TenantConfig
-from django_pgjobs.utils.parsing.tenants import parse_tenant
+from django_pgjobs.parsing.tenants import parse_tenant
 from tests.app.jobs import noop
 
 KEY = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")

@@ -15,7 +15,7 @@ from uuid import UUID
 
 from django.db.models import Model
 
-from ...exceptions import InvalidOption
+from ..exceptions import InvalidOption
 from . import parse_integer, plain, short_repr
 
 Tenant: TypeAlias = int | UUID | str | Model

@@ -10,32 +10,28 @@ page covers, and a *period* is one bar of its chart.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import ceil, sqrt
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Final, Self
 
-from django.db.models import Case, Count, Max, Min, Q, QuerySet, Sum, TextField, Value, When
-from django.db.models.functions import Cast
+from django.db.models import Max, Min, QuerySet, Sum
 
-from ...conf import get_connection
-from ...conf.releases import release_or_checksum
-from ...models.job_names import JobPeriod
-from ...monitoring.status.problems import COUNT_AT_MOST
-from ...states import JobStatus
-from ...store.monitoring.server import read_now
-from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
-from ..jobs.lists import LISTS_BY_STATE, WorkflowState
+from ..conf import get_connection
+from ..conf.releases import release_or_checksum
+from ..models.job_names import JobPeriod
+from ..states import JobStatus
+from ..store.monitoring.server import read_now
+from ..store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
+from .status.problems import COUNT_AT_MOST
 
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
 
 #: Percentiles come from this many jobs of the history: the workers' histograms are too coarse.
 _TIMED_AT_MOST: Final = 1_000
 
-#: The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
-_UNFINISHED_AT_MOST: Final = 50_000
 
 #: A change is ranked only if each release has this many samples.
 ENOUGH: Final = 10
@@ -132,13 +128,6 @@ class Percentiles:
     p95: timedelta
 
 
-class UnfinishedCounts(NamedTuple):
-    """The newest unfinished jobs by name and state. ``has_more`` if older ones weren't counted."""
-
-    by_name: dict[str, Counter[str]]
-    has_more: bool
-
-
 def read_activity(name: str | None, visible: QuerySet[Any] | None, span: Span) -> Activity:
     """Return the figures of one job name by period or, without a name, the totals by name.
 
@@ -180,30 +169,6 @@ def read_percentiles(name: str, visible: QuerySet[Any], span: Span) -> Percentil
         return None
     median, p95 = (times[ceil(len(times) * percent / 100) - 1] for percent in (50, 95))
     return Percentiles(len(times), median, p95)
-
-
-def count_unfinished(name: str | None, jobs: QuerySet[Any]) -> UnfinishedCounts:
-    """Count the newest unfinished jobs: those with one name, or all if ``name`` is None."""
-    ids = jobs.order_by("-pk").values_list("pk", flat=True)
-    # The highest id that is left out of the count, or 0 if all jobs fit.
-    last_uncounted_id = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
-    of_name = {} if name is None else {"job_name": name}
-    newest = jobs.filter(pk__gt=last_uncounted_id, **of_name)
-    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    # A suspended workflow is stored as snoozed, but is counted under the state of its own tab.
-    suspended = (
-        When(
-            Q(status=JobStatus.RETRYABLE) & LISTS_BY_STATE[suspension].extra_filter,
-            Value(suspension.value),
-        )
-        for suspension in WorkflowState
-    )
-    state = Case(*suspended, default=Cast("status", TextField()), output_field=TextField())
-    for job_name, status, count in (
-        newest.order_by().values_list("job_name", state).annotate(Count("pk"))
-    ):
-        counts[job_name][status] = count
-    return UnfinishedCounts(dict(counts), has_more=bool(last_uncounted_id))
 
 
 def _sum_figures(groups: QuerySet[Any]) -> list[tuple[Any, Figures]]:

@@ -6,7 +6,7 @@ import re
 from decimal import Decimal
 from typing import Final
 
-from ..decimals import own_arithmetic
+from ..utils.decimals import own_arithmetic
 from .errors import ParseError, clean_text, gettext_noop
 
 #: An unsigned number, for use in other patterns. ``parse_decimal`` decides if a match is valid.

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from django.utils import dateparse
 
-from ..decimals import own_arithmetic
+from ..utils.decimals import own_arithmetic
 from .errors import ParseError, clean_text, gettext_noop
 from .plain_values import from_numpy
 from .scalars import NUMBER, parse_decimal

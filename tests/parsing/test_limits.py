@@ -10,7 +10,7 @@ from threading import Event
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs import enqueue, enqueue_batch, preview_schedule
+from django_pgjobs import enqueue, enqueue_batch, parsing, preview_schedule
 from django_pgjobs.arguments import codec, payloads
 from django_pgjobs.arguments.codec import MAX_DEPTH
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
@@ -34,7 +34,6 @@ from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
 from django_pgjobs.store.steps.messages import MAX_UNREAD
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.runs import MOST_RUNS
-from django_pgjobs.utils import parsing
 from django_pgjobs.worker.attempts import build_context
 from django_pgjobs.worker.options import MAX_WEIGHT
 from tests import factories

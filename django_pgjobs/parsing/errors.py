@@ -8,7 +8,7 @@ from typing import Final
 
 from django.utils.functional import Promise
 
-from ..translation import gettext
+from ..utils.translation import gettext
 
 #: The most characters of a value that an error message quotes.
 MAX_QUOTED: Final = 120

@@ -21,9 +21,9 @@ from .definitions.registry import registry
 from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobDeclaration, JobPlace
+from .parsing.tenants import may_be_hash
 from .store.maintenance import restores
 from .store.shards import ids
-from .utils.parsing.tenants import may_be_hash
 
 
 @receiver(post_save, sender=ActiveJob)
