@@ -35,13 +35,13 @@ def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
         for alias, shard in get_shards().items():
             # A shard issues ids from FIRST_ID up, whose remainder is its number. A job that has
             # moved with its tenant keeps the id that another shard gave it.
-            is_origin = instance.id >= ids.FIRST_ID and instance.id % MAX_SHARDS == shard.number
-            if is_origin and alias != using:
-                _advance_origin(alias, instance.id)
+            is_issuer = instance.id >= ids.FIRST_ID and instance.id % MAX_SHARDS == shard.number
+            if is_issuer and alias != using:
+                _advance_issuer(alias, instance.id)
         restores.advance_sequence(connections[using], "jobs_id", past=instance.id)
 
 
-def _advance_origin(alias: str, job_id: int) -> None:
+def _advance_issuer(alias: str, job_id: int) -> None:
     """Advance the id sequence of the shard that generated a loaded job's id, or warn."""
     try:
         restores.advance_sequence(connections[alias], "jobs_id", past=job_id)

@@ -123,8 +123,8 @@ def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[i
     """Call ``read`` on one shard after another, the likeliest first, until all ids are found."""
     answers: dict[int, T] = {}
     errors: dict[str, Exception] = {}
-    origins = [_find_origin(job_id) for job_id in ids]
-    aliases = list(dict.fromkeys([*origins, *get_shards()]))
+    issuers = [_find_issuer(job_id) for job_id in ids]
+    aliases = list(dict.fromkeys([*issuers, *get_shards()]))
     # Two passes, because a job may move to a shard that was already checked.
     for alias in [*aliases, *aliases]:
         missing = [job_id for job_id in ids if job_id not in answers]
@@ -162,10 +162,10 @@ def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
         alias = get_settings().database
         return dict.fromkeys(shard_ids.find_known_ids(connections[alias], missing), alias)
 
-    origins = {job_id: _find_origin(job_id) for job_id in ids}
+    issuers = {job_id: _find_issuer(job_id) for job_id in ids}
     found = _search(ids, locate)
     ids_by_shard: dict[str, list[int]] = {}
-    for job_id, alias in (origins | found).items():
+    for job_id, alias in (issuers | found).items():
         ids_by_shard.setdefault(alias, []).append(job_id)
     return ids_by_shard
 
@@ -185,7 +185,7 @@ def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
             connections[alias].close()
 
 
-def _find_origin(job_id: int) -> str:
+def _find_issuer(job_id: int) -> str:
     """Return the shard that generated an id, or else the first. A job stays there unless moved."""
     number = int(job_id) % MAX_SHARDS if int(job_id) >= shard_ids.FIRST_ID else 0
     for alias, shard in get_shards().items():

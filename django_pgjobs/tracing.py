@@ -43,7 +43,7 @@ _tracer: Final = trace.get_tracer(_SYSTEM)
 
 
 @dataclass(frozen=True, slots=True)
-class GuardedSpan:
+class ObservedSpan:
     """A span whose tracer's errors are only logged. ``span`` is None if it could not start."""
 
     span: Span | None
@@ -68,10 +68,10 @@ class GuardedSpan:
 
 
 @contextmanager
-def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[GuardedSpan, list[NewJob]]]:
+def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[ObservedSpan, list[NewJob]]]:
     """Trace an enqueue. Yield the span, and the jobs with its trace context in their meta."""
     with observed_by(_OBSERVER, _send_span(jobs)) as started:
-        span = GuardedSpan(started)
+        span = ObservedSpan(started)
         traced = list(jobs)
         with observing(_OBSERVER):
             carrier: dict[str, str] = {}
@@ -133,7 +133,7 @@ def _processing(context: JobContext) -> Iterator[None]:
         except BaseException as error:
             if find_suspension(error) is None:
                 is_private = any(map(is_private_attempt, _jobs_in_call(context)))
-                GuardedSpan(span).record_error(error, is_private=is_private)
+                ObservedSpan(span).record_error(error, is_private=is_private)
             raise
 
 

@@ -43,7 +43,7 @@ MISSING = "import a_queue_that_is_not_installed\n"
 def deploy(declare, settings, tmp_path, monkeypatch):
     """Return a function that starts Django again, with the app ``bakery`` and these modules."""
     installed, definitions = settings.INSTALLED_APPS, dict(registry._definitions)
-    monkeypatch.setattr(registry, "_origins", {})
+    monkeypatch.setattr(registry, "_declarers", {})
     monkeypatch.setattr(registry, "_failures", None)
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     monkeypatch.syspath_prepend(tmp_path)
@@ -61,7 +61,7 @@ def deploy(declare, settings, tmp_path, monkeypatch):
             (folder / f"{name}.py").write_text(textwrap.dedent(text), encoding="utf-8")
         invalidate_caches()
         registry._definitions, registry._schedules = dict(definitions), {}
-        registry._origins, registry._failures = {}, None
+        registry._declarers, registry._failures = {}, None
         settings.ROOT_URLCONF = "bakery.urls"
         settings.INSTALLED_APPS = [*installed, "bakery"]
 

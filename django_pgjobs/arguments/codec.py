@@ -39,7 +39,7 @@ _MAX_INT_BITS: Final = 14_000
 #: Suffix for a naive time that is the second occurrence of a repeated time (DST).
 _FOLD: Final = "[fold=1]"
 
-#: Replaces a result that couldn't be stored. It also wraps typed and guarded results.
+#: Replaces a result that couldn't be stored. It also wraps typed and stamped results.
 NOT_STORED_TAG: Final = "$unkept"
 #: The data of a pydantic model, a dataclass or an enum member. See ``Typed``.
 TYPED: Final = "$typed"
@@ -432,7 +432,7 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     FROZENSET: lambda items: frozenset(_decode_items(items)),
     INT_KEYS: lambda items: {_read_key(key): from_json(element) for key, element in items.items()},
     # A string is the reason why a result wasn't stored, and decodes to None. A list or a dict is
-    # the result itself, in a guard: see guards.py.
+    # the result itself, in a stamp: see version_stamps.py.
     NOT_STORED_TAG: lambda content: (
         from_json(content) if isinstance(content, list | dict) else None
     ),

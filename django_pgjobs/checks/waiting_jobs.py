@@ -11,7 +11,7 @@ from typing import Final
 from django.apps import apps
 from django.db import DatabaseError, connections, transaction
 
-from ..arguments.guards import GUARD_NAME
+from ..arguments.version_stamps import STAMP_NAME
 from ..conf import get_settings
 from ..definitions.registry import registry
 from ..models import ActiveJob, CronSchedule, JobWorker
@@ -100,7 +100,7 @@ def _list_handlers() -> Iterator[Handler]:
                 version=job.payload_version,
                 has_upcast=job.upcast is not None,
                 required=required,
-                allowed=None if job.parameters is None else [*parameters, GUARD_NAME],
+                allowed=None if job.parameters is None else [*parameters, STAMP_NAME],
             )
 
 

@@ -46,7 +46,7 @@ class FailedImport(NamedTuple):
     may_declare: bool
 
 
-class _Origin(NamedTuple):
+class _Declarer(NamedTuple):
     """The module and the thread that have made a declaration."""
 
     module: str
@@ -73,7 +73,7 @@ class Registry:
         self._definitions: dict[str, JobDefinition] = {}
         self._schedules: dict[tuple[str, int], Schedule] = {}
         # The module and thread that made each declaration, by job name or schedule key.
-        self._origins: dict[str | tuple[str, int], _Origin] = {}
+        self._declarers: dict[str | tuple[str, int], _Declarer] = {}
         # All modules that declared a schedule, by its key: its name and tenant.
         self._schedule_modules: dict[tuple[str, int], set[str]] = {}
         # The imports that failed during discovery, or None until it has run.
@@ -114,7 +114,7 @@ class Registry:
         try:
             return import_module(name)
         except BaseException:
-            for key, (module, thread) in self._origins.copy().items():
+            for key, (module, thread) in self._declarers.copy().items():
                 # Forget only this thread's declarations. Another thread's module is briefly
                 # missing from sys.modules at the end of a successful import.
                 if thread == get_ident() and module not in sys.modules:
@@ -122,7 +122,7 @@ class Registry:
             raise
 
     def _forget(self, key: str | tuple[str, int]) -> None:
-        self._origins.pop(key, None)
+        self._declarers.pop(key, None)
         if isinstance(key, tuple):
             self._schedules.pop(key, None)
         elif self._definitions.pop(key, None) is not None:
@@ -151,7 +151,7 @@ class Registry:
                     + (_RENAME if is_current else "Remove the name from former_names.")
                 )
         self._definitions.update(dict.fromkeys(definition.names, definition))
-        self._origins.update(dict.fromkeys(definition.names, _current_origin()))
+        self._declarers.update(dict.fromkeys(definition.names, _current_declarer()))
         self.version += 1
 
     def add_schedule(self, schedule: Schedule) -> None:
@@ -169,10 +169,10 @@ class Registry:
                 f"Two schedules are named {schedule.name!r}: one for {existing.job_name} and one "
                 f"for {schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
-        origin = _current_origin()
-        self._origins[schedule.key] = origin
+        declarer = _current_declarer()
+        self._declarers[schedule.key] = declarer
         earlier = self._schedule_modules.get(schedule.key, ()) if existing else ()
-        self._schedule_modules[schedule.key] = {*earlier, origin.module}
+        self._schedule_modules[schedule.key] = {*earlier, declarer.module}
         self._schedules[schedule.key] = schedule
 
     @property
@@ -194,7 +194,7 @@ class Registry:
 
     def peek_duplicate_modules(self) -> dict[str, str]:
         """Map the modules that were imported by a second path to their usual names."""
-        modules = {module for module, _ in self._origins.copy().values()}
+        modules = {module for module, _ in self._declarers.copy().values()}
         return _find_duplicate_modules(modules.union(*self._schedule_modules.copy().values()))
 
     def peek_definitions(self) -> list[JobDefinition]:
@@ -381,20 +381,20 @@ def _declared_hook(
     )
 
 
-def _current_origin() -> _Origin:
+def _current_declarer() -> _Declarer:
     """Return the innermost module whose top-level code is running, and the current thread."""
     frame = inspect.currentframe()
     while frame is not None:
         name: str = frame.f_globals.get("__name__", "")
         if frame.f_code.co_name == "<module>" and name in sys.modules:
-            return _Origin(name, get_ident())
+            return _Declarer(name, get_ident())
         frame = frame.f_back
-    return _Origin("__main__", get_ident())
+    return _Declarer("__main__", get_ident())
 
 
 def _reject_double_import(error: type[Exception], *modules: str) -> None:
     """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
-    if duplicate_modules := _find_duplicate_modules([*modules, _current_origin().module]):
+    if duplicate_modules := _find_duplicate_modules([*modules, _current_declarer().module]):
         duplicate, usual = next(iter(duplicate_modules.items()))
         raise error(
             f"One file is imported as {usual} and as {duplicate}. Import it only as {usual}."

@@ -34,7 +34,6 @@ from django.db import connections, transaction
 from ..arguments.attributes import has_fields
 from ..arguments.catalogs import get_catalog
 from ..arguments.codec import NOT_STORED_TAG, PAIRS, TYPED, Typed, split_tag, to_json
-from ..arguments.guards import unguard_result
 from ..arguments.objects import (
     add_fields_note,
     classes_in,
@@ -59,6 +58,7 @@ from ..arguments.safe_text import (
     may_have_safe_text,
 )
 from ..arguments.signatures import parameter_annotation, read_signature
+from ..arguments.version_stamps import unstamp_result
 from ..conf import get_settings
 from ..exceptions import InvalidPayload, PayloadTooLarge
 
@@ -149,7 +149,7 @@ def is_typed(decrypted: Any) -> bool:
 def result_data_for_display(decrypted: Any) -> Any:
     """Return the encoded data of any result, for display."""
     if not is_typed(decrypted):
-        return unguard_result(decrypted)
+        return unstamp_result(decrypted)
     with allowing_nul():
         return to_json(Typed(decode_typed(decrypted).data), (_NAME,))[TYPED]
 

@@ -18,7 +18,7 @@ from ..models import Quota, TenantConfig
 from ..sentry import capture_loss
 from ..shards import shard_of_tenant
 from ..states import JobStatus
-from ..utils.observers import guard_loggers
+from ..utils.observers import shield_loggers
 
 if TYPE_CHECKING:
     from ..store.maintenance.upkeep import ReapedAttempt
@@ -41,7 +41,7 @@ def _enable_loggers() -> None:
 
 
 _enable_loggers()
-guard_loggers()
+shield_loggers()
 
 
 class _Report(Protocol):

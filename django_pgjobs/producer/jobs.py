@@ -33,7 +33,7 @@ from ..handler.context import JobContext
 from ..parsing import plain_label, short_repr
 from . import batches, enqueueing, meta, routing, tenants
 from .guards.mistakes import sync_only
-from .keys import finding, origins
+from .keys import callers, finding
 from .options import NO_OPTIONS, EnqueueOptions, EnqueueValues, option_for
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ class JobRequest(Generic[P, R_co]):
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
-        with origins.noting_async_caller(self.definition):
+        with callers.noting_async_caller(self.definition):
             return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
 
     @overload

@@ -135,7 +135,7 @@ def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueReque
         request: Member(request.handle.id, batch_id, request.job.tenant_id)
         for request, batch_id in joining.items()
     }
-    # This transaction has locked each batch that got a new member: see hold_batch.
+    # This transaction has locked each batch that got a new member: see keep_batch_open.
     cancelled = set(find_cancelled_members(connection, list(members.values())))
     in_cancelled_batch = [request for request, member in members.items() if member in cancelled]
     # Allow a duplicate of an outside job if the batch is cancelled, since it needn't wait for that

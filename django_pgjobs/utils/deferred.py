@@ -35,7 +35,7 @@ DEFERRED: Final = {
     # The enqueue pipeline, and the handles that it returns.
     "producer": ("batches", "enqueueing", "fast_path", "meta", "routing", "tenants"),
     "producer.handles": ("enqueued", "output", "step_states"),
-    "producer.keys": ("finding", "origins"),
+    "producer.keys": ("callers", "finding"),
     # Secrets, encryption, Django's tasks, and filters on arguments.
     "arguments": ("secret_values",),
     "definitions": ("django_tasks",),

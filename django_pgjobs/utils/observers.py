@@ -93,18 +93,18 @@ class ObserverSignal(Signal):
         return notify(self, sender, **named)
 
 
-def guard_loggers() -> None:
+def shield_loggers() -> None:
     """Keep our loggers from raising the error of a record factory, a filter or a handler.
 
     A subclass wouldn't do: the project's settings may have created these loggers already.
     """
-    for guarded in map(logging.getLogger, _LOGGERS):
-        vars(guarded).update(
-            makeRecord=partial(_make_record, guarded), handle=partial(_handle, guarded)
+    for shielded in map(logging.getLogger, _LOGGERS):
+        vars(shielded).update(
+            makeRecord=partial(_make_record, shielded), handle=partial(_handle, shielded)
         )
 
 
-def _make_record(guarded: logging.Logger, *args: Any, **options: Any) -> logging.LogRecord:
+def _make_record(shielded: logging.Logger, *args: Any, **options: Any) -> logging.LogRecord:
     """Create a log record. If the project's record factory fails, return a plain record."""
 
     def make_plain_record() -> logging.LogRecord:
@@ -113,13 +113,13 @@ def _make_record(guarded: logging.Logger, *args: Any, **options: Any) -> logging
 
     record: logging.LogRecord | None = None
     with _suppressing_errors(lambda: _print_error(make_plain_record())):
-        record = type(guarded).makeRecord(guarded, *args, **options)
+        record = type(shielded).makeRecord(shielded, *args, **options)
     return make_plain_record() if record is None else record
 
 
-def _handle(guarded: logging.Logger, record: logging.LogRecord) -> None:
+def _handle(shielded: logging.Logger, record: logging.LogRecord) -> None:
     with _suppressing_errors(partial(_print_error, record)):
-        type(guarded).handle(guarded, record)
+        type(shielded).handle(shielded, record)
 
 
 def _print_error(record: logging.LogRecord) -> None:

@@ -33,7 +33,7 @@ from django.db.backends.signals import connection_created
 
 from ..store.connections.inherited import detach, track, tracked
 from .process_changes import register_undo
-from .run.stopping.origins import executor_processes
+from .run.stopping.starters import executor_processes
 
 #: The signals that a worker, or the web server around it, handles in order to shut down.
 _SIGNALS: Final = [

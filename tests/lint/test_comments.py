@@ -96,9 +96,9 @@ def test_comments_cite_only_what_exists(folder):
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [
-        ("handlers.sql", "hold_job.sql"),
+        ("handlers.sql", "check_fence.sql"),
         ("store/finish/finishing.py", "producer/finish.py"),
-        ("store.gates.batches.hold_batch", "store.batches.hold_batch"),
+        ("store.gates.batches.keep_batch_open", "store.batches.keep_batch_open"),
     ],
 )
 def test_a_stale_citation_is_found(suffix, template, right, wrong):

@@ -61,7 +61,7 @@ def test_each_commit_hook_is_listed():
     ]
 
     # This is Django's method, wrapped to note who calls it.
-    found.remove("producer/keys/origins.py: record_hook_origins")
+    found.remove("producer/keys/callers.py: record_hook_callers")
     assert sorted(found) == sorted(HOOKS), __doc__
 
 

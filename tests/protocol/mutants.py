@@ -851,7 +851,7 @@ MUTANTS = [
     Mutant(
         "redrive jobs while dependents are cancelled",
         {
-            "dependencies/hold_cancellations": [
+            "dependencies/lock_cancellations": [
                 ("pg_advisory_xact_lock_shared(1785881956", "pg_advisory_xact_lock_shared(0")
             ]
         },

@@ -26,8 +26,8 @@ from django_pgjobs.store.gates.dependencies import (
     add_dependencies,
     find_dependents,
     gates_opened_by,
-    hold_cancellations,
     hold_jobs,
+    lock_cancellations,
 )
 from django_pgjobs.store.gates.handoffs import hand_off
 from django_pgjobs.store.keys import replacement, unique_keys
@@ -301,7 +301,7 @@ def looking(connection, env):
 
 
 def holding_cancellations(connection, env):
-    hold_cancellations(connection)
+    lock_cancellations(connection)
 
 
 def redriving_with_dependents(connection, env):

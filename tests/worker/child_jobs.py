@@ -25,8 +25,8 @@ from django_pgjobs.handler.context import mark_cancelled
 from django_pgjobs.handler.lifecycle import Lifecycle
 from django_pgjobs.worker.pools import child
 from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
-from django_pgjobs.worker.run.stopping.origins import is_fenced
 from django_pgjobs.worker.run.stopping.sharing import find_shared
+from django_pgjobs.worker.run.stopping.starters import is_fenced
 
 #: What all jobs can reach.
 SHARED = []

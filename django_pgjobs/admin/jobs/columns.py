@@ -17,8 +17,8 @@ from typing import Any, Final
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from ...arguments.guards import unguard_payload
 from ...arguments.payloads import decode_stored
+from ...arguments.version_stamps import unstamp_payload
 from ...celery.display import mask_secrets, summarize
 from ...celery.messages import read_call
 from ...definitions.files import referenced_files
@@ -72,7 +72,7 @@ def preview_arguments(job: Any) -> str:
     """Format the arguments of a job in a list. An outbox event shows its type and destination."""
     payload = job.small_payload
     if job.job_name in EVENT_JOBS and isinstance(payload, dict):
-        event = unguard_payload(payload)
+        event = unstamp_payload(payload)
         payload = {name: event[name] for name in _EVENT_ARGUMENTS if event.get(name)} or payload
     return preview_payload(payload, job.job_name)
 
@@ -93,7 +93,7 @@ def mask_payload(payload: Any, job_name: str) -> dict[str, Any] | str:
     """
     if not isinstance(payload, dict):
         return "…" if payload is None else str(mask(payload))
-    payload = unguard_payload(payload)
+    payload = unstamp_payload(payload)
     hidden = encrypted_names(payload) | referenced_files(payload).keys()
     arguments = {name: None if name in hidden else value for name, value in payload.items()}
     with suppress(UndecodablePayload):

@@ -37,7 +37,7 @@ from django.utils import timezone
 
 from ...arguments.attributes import COLLECTIONS, to_data
 from ...arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
-from ...arguments.guards import GUARD_NAME
+from ...arguments.version_stamps import STAMP_NAME
 from ...exceptions import InvalidPayload
 from .decorators import reads_arguments
 from .order_lookups import ORDER_LOOKUPS
@@ -119,9 +119,9 @@ class PayloadExact(JSONExact):
         if keys or not _is_arguments(self.rhs):
             return self.as_sql(compiler, connection)
         sql, params = column
-        # Nothing may remain after removing the given arguments and a guard: see guards.py.
+        # Nothing may remain after removing the given arguments and a stamp (version_stamps.py).
         others = f"CASE jsonb_typeof({sql}) WHEN 'object' THEN {sql} - %s::text[] END = '{{}}'"
-        has_no_others = others, (*params, *params, [*self.rhs, GUARD_NAME])
+        has_no_others = others, (*params, *params, [*self.rhs, STAMP_NAME])
         equal = [_equals(column, [name], [value]) for name, value in self.rhs.items()]
         return _or_false(_join("AND", [has_no_others, *equal]))
 

@@ -25,9 +25,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from django.core.exceptions import ImproperlyConfigured
 
 from ...arguments.dict_order import read_key_order, restore_order
-from ...arguments.guards import unguard_payload
 from ...arguments.payloads import decode_payload, decode_stored, encode
 from ...arguments.safe_text import restore_safe_text
+from ...arguments.version_stamps import unstamp_payload
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...schema.job_meta import OLDER_JOB, SAFE_TEXT
 from ..files import FILE_MARK, read_files, referenced_files
@@ -101,7 +101,7 @@ def decrypt_arguments(
         return arguments
     return {
         name: _decrypt(value, name, job_name, tenant_id) if _is_encrypted(value) else value
-        for name, value in unguard_payload(arguments).items()
+        for name, value in unstamp_payload(arguments).items()
     }
 
 
@@ -112,7 +112,7 @@ def decrypt_for_search(arguments: Any, *, job_name: str, tenant_id: int) -> Any:
     """
     if not isinstance(arguments, Mapping):
         return arguments
-    decrypted = dict(unguard_payload(arguments))
+    decrypted = dict(unstamp_payload(arguments))
     for name, value in decrypted.items():
         if _is_encrypted(value):
             decrypted[name] = _decrypt_token(value, name, job_name, tenant_id).value
@@ -268,7 +268,7 @@ def key_ids_in(arguments: Mapping[str, Any]) -> set[str]:
 
 def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
     """Return the names of the arguments that are encrypted."""
-    return {name for name, value in unguard_payload(arguments).items() if _is_encrypted(value)}
+    return {name for name, value in unstamp_payload(arguments).items() if _is_encrypted(value)}
 
 
 def has_encrypted(payload: str) -> bool:

@@ -17,8 +17,8 @@ from zoneinfo import ZoneInfo
 
 from ...adapters.pickles import pickled_with
 from ...arguments.dict_order import describe_key_order
-from ...arguments.guards import GUARD_NAME
 from ...arguments.payloads import encode
+from ...arguments.version_stamps import STAMP_NAME
 from ...cron.timetables import get_zone
 from ...schema.job_columns import DECLARED, carried_fields
 from ...schema.job_meta import (
@@ -183,12 +183,12 @@ def _dict_order_in_code(
     stored = json.loads(payload)
     if not isinstance(stored, dict):
         return None
-    # The code has neither ciphertext nor a guard, so take those entries from the row.
+    # The code has neither ciphertext nor a stamp, so take those entries from the row.
     encrypted = {name: stored[name] for name in encrypted_names(stored)}
-    guard = {GUARD_NAME: stored[GUARD_NAME]} if GUARD_NAME in stored else {}
+    stamp = {STAMP_NAME: stored[STAMP_NAME]} if STAMP_NAME in stored else {}
     for schedule in schedules:
         # Tenants may use the same name, and the row may be from another version of the code.
-        if (arguments := guard | json.loads(schedule.payload) | encrypted) == stored:
+        if (arguments := stamp | json.loads(schedule.payload) | encrypted) == stored:
             return describe_key_order(encode(arguments), has_kwargs=definition.parameters is None)
     return None
 

@@ -13,9 +13,9 @@ import json
 from dataclasses import dataclass
 from typing import Any, Final
 
-from ...arguments.guards import unguard_value
 from ...arguments.payloads import decode_stored, encode_bounded
 from ...arguments.safe_text import find_safe_text, may_have_safe_text, with_safe_text
+from ...arguments.version_stamps import unstamp_value
 from ...conf import get_settings
 from ...definitions.privacy.encryption import ENCRYPTED_MARK, decrypt_arguments, encrypt_arguments
 from ...definitions.registry import registry
@@ -54,7 +54,7 @@ class StepCipher:
         Raises:
             EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
         """
-        value = None if stored == FAILED else unguard_value(stored)
+        value = None if stored == FAILED else unstamp_value(stored)
         if ENCRYPTED_MARK not in stored:
             return value
         return decrypt_arguments({name: value}, **self._binding)[name]

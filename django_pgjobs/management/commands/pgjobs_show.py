@@ -11,7 +11,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...arguments.guards import unguard_payload, unguard_value
+from ...arguments.version_stamps import unstamp_payload, unstamp_value
 from ...celery.display import readable_arguments, show_call
 from ...celery.messages import find_task_id, read_call
 from ...definitions.privacy.encryption import decrypt_automatic
@@ -131,7 +131,7 @@ def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
     if "arguments" in facts and (call := read_call(facts["payload"])):
         masked["arguments"] = show_call(call)
     else:
-        masked["payload"] = show_arguments(facts["job"], unguard_payload(facts["payload"]))
+        masked["payload"] = show_arguments(facts["job"], unstamp_payload(facts["payload"]))
     return facts | masked
 
 
@@ -180,7 +180,7 @@ def _step_facts(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     # Like the payload, an encrypted result stays encrypted.
     steps = []
     for step in steps_with_status(job.pk).values(*names):
-        result = None if step["status"] == "failed" else unguard_value(step["result"] or "null")
+        result = None if step["status"] == "failed" else unstamp_value(step["result"] or "null")
         steps.append(step | {"result": result})
     return {"wait": wait and describe_wait(wait), "steps": steps}
 

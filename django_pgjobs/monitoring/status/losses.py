@@ -1,7 +1,7 @@
 """Lost work: jobs that were cancelled although no one asked for that.
 
 A job is lost in this sense if it expired, or if it was cancelled because a parent failed. That can
-repeat along a chain of dependents, and the *origin* is the job whose failure began the chain. A
+repeat along a chain of dependents, and the *source* is the job whose failure began the chain. A
 problem's *key* is the string that identifies it, and its ``cause`` is the key of the problem that
 explains it. ``known_keys`` are the keys of the problems that were already found.
 """
@@ -41,13 +41,13 @@ class Losses:
     """The jobs that expired or were cancelled by their parents in the last day.
 
     Attributes:
-        origins: by the id of a parent, the failure at the start of its chain, if that is known.
+        sources: by the id of a parent, the failure at the start of its chain, if that is known.
         expected: the names of the jobs whose cancellation is no problem.
     """
 
     expired: list[undone.ExpiredJobs]
     dependents: list[undone.CancelledDependents]
-    origins: dict[int | None, undone.FailedParent]
+    sources: dict[int | None, undone.FailedParent]
     expected: Collection[str]
 
 
@@ -57,18 +57,18 @@ def read_losses(connection: Executor, now: datetime, expected: Collection[str]) 
     most = COUNT_AT_MOST
     dependents = undone.list_cancelled_dependents(connection, since=since, most=most)
     dependents = [jobs for jobs in dependents if jobs.job_name not in expected]
-    origins: dict[int | None, undone.FailedParent] = {}
+    sources: dict[int | None, undone.FailedParent] = {}
     if ids := {jobs.parent_id for jobs in dependents if jobs.parent_id}:
         # Look back twice as far, because a batch can end long after its member has failed.
         parents = undone.list_failed_parents(connection, ids, since=since - RECENT, most=2 * most)
-        # In the order of ids, each job comes after its own parent, and inherits its origin.
+        # In the order of ids, each job comes after its own parent, and inherits its source.
         parents.sort(key=lambda parent: parent.job_id)
         for parent in parents:
-            origins[parent.id] = origins.get(parent.parent_id, parent)
+            sources[parent.id] = sources.get(parent.parent_id, parent)
         on_purpose = _find_cancelled_on_purpose(connection, ids, parents)
         dependents = [jobs for jobs in dependents if jobs.parent_id not in on_purpose]
     expired = undone.list_expired_jobs(connection, since=since, most=most)
-    return Losses(expired, dependents, origins, expected)
+    return Losses(expired, dependents, sources, expected)
 
 
 def _find_cancelled_on_purpose(
@@ -117,17 +117,17 @@ def problems_of_losses(
             yield replace(problem, cause=cause, sequels=(queue_key,))
         elif jobs.job_name not in losses.expected:
             yield replace(expired_jobs_problem(jobs), cause=cause)
-    # Report the cancelled dependents together if they have the same origin problem and name.
-    by_origin: defaultdict[tuple[str, str], list[undone.CancelledDependents]] = defaultdict(list)
+    # Report the cancelled dependents together if they have the same source problem and name.
+    by_source: defaultdict[tuple[str, str], list[undone.CancelledDependents]] = defaultdict(list)
     for dependents in losses.dependents:
-        origin = losses.origins.get(dependents.parent_id)
-        if key := _origin_key(origin, losses.expected, known_keys):
-            by_origin[key, dependents.job_name].append(dependents)
-    for (key, _name), groups in by_origin.items():
-        yield _dependents_problem(key, groups, losses.origins.get(groups[0].parent_id))
+        source = losses.sources.get(dependents.parent_id)
+        if key := _source_key(source, losses.expected, known_keys):
+            by_source[key, dependents.job_name].append(dependents)
+    for (key, _name), groups in by_source.items():
+        yield _dependents_problem(key, groups, losses.sources.get(groups[0].parent_id))
 
 
-def _origin_key(
+def _source_key(
     job: undone.FailedParent | None, expected: Collection[str], known_keys: Collection[str]
 ) -> str:
     """Return the key of the problem that covers a job's dependents; empty if none should."""
@@ -190,30 +190,30 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str | Remedy) -> Pro
     )
 
 
-def _advice_on_dependents(origin: undone.FailedParent | None) -> Remedy:
-    if origin is None:
+def _advice_on_dependents(source: undone.FailedParent | None) -> Remedy:
+    if source is None:
         return remedy(_("To run the jobs without their parent, enqueue them again."))
-    if origin.is_cancelled_on_purpose:
+    if source.is_cancelled_on_purpose:
         # A redrive would overrule that decision, or repeat work that was started again.
         text = _(
             "Job #%(id)d (%(name)s) was cancelled on purpose. Check whether the work that "
             "depended on it is still needed."
         )
-        return remedy(text, id=origin.job_id, name=origin.job_name)
-    if origin.repeats_failure:
-        return advice_on_recorded_failure(origin.job_id)
+        return remedy(text, id=source.job_id, name=source.job_name)
+    if source.repeats_failure:
+        return advice_on_recorded_failure(source.job_id)
     text = _(
         "Job #%(id)d (%(name)s) did not succeed. To run it and the jobs that depend on it: "
         "`manage.py pgjobs_redrive %(id)d`."
     )
-    redrive = remedy(text, id=origin.job_id, name=origin.job_name)
-    return redrive.applied_by(Action.REDRIVE_JOB, id=origin.job_id)
+    redrive = remedy(text, id=source.job_id, name=source.job_name)
+    return redrive.applied_by(Action.REDRIVE_JOB, id=source.job_id)
 
 
 def _dependents_problem(
-    key: str, groups: Sequence[undone.CancelledDependents], origin: undone.FailedParent | None
+    key: str, groups: Sequence[undone.CancelledDependents], source: undone.FailedParent | None
 ) -> Problem:
-    """Report cancelled dependents. ``key`` is the result of ``_origin_key``."""
+    """Report cancelled dependents. ``key`` is the result of ``_source_key``."""
     first = groups[0]
     count = sum(group.jobs for group in groups)
     text = ngettext(
@@ -222,16 +222,16 @@ def _dependents_problem(
         count,
     )
     jobs = format_job_count(count, has_more=first.has_more)
-    # If the origin has no problem of its own, this one is the cause. Otherwise it is a symptom.
+    # If the source has no problem of its own, this one is the cause. Otherwise it is a symptom.
     is_root = key.startswith(Kind.CANCELLED_DEPENDENTS)
     return build_problem(
         text % {"jobs": jobs, "name": first.job_name, "id": first.job_id},
-        _advice_on_dependents(origin),
+        _advice_on_dependents(source),
         _advice_on_dismissal(),
         kind=Kind.CANCELLED_DEPENDENTS,
         key=key if is_root else problem_key("cancelled", first.job_name, key),
         cause="" if is_root else key,
         subject=Subject.CANCELLED_JOB,
         size=count,
-        job_id=origin.job_id if origin and is_root else first.job_id,
+        job_id=source.job_id if source and is_root else first.job_id,
     )

@@ -30,7 +30,7 @@ from ...schema.job_data import ERASED_RESULT
 from ...schema.job_meta import KEPT_FILES
 from ...states import EndReason
 from ...store.execute import JobId
-from ...store.gates.dependencies import hold_cancellations
+from ...store.gates.dependencies import lock_cancellations
 from ...store.gates.overrides import erase_overrides, may_override_keys
 from ...store.operations.administer import Cause
 from ...store.operations.erasure import erase_attempts, erase_jobs, erase_text
@@ -372,11 +372,11 @@ def _erase_finished(actor: Actor, ids: list[JobId], reason: str, erasure: Erasur
 def _prevent_result_copies(ids: list[JobId]) -> None:
     """Keep waiting jobs from copying the results of these jobs before the erasure commits."""
     # A job that is waiting to replace one of these is stored as its fallback, and copies its
-    # result. ``hold_cancellations`` takes a lock that delays every fallback job, and the caller's
+    # result. ``lock_cancellations`` takes a lock that delays every fallback job, and the caller's
     # transaction may be long. So take it only if one of these jobs has an unfinished fallback.
     fallbacks = JobDependency.objects.filter(parent_id__in=ids, wants="failure", status=None)
     if ActiveJob.objects.filter(pk__in=fallbacks.values("job_id")).exists():
-        hold_cancellations(get_connection())
+        lock_cancellations(get_connection())
 
 
 def delete_files_of(ids: list[JobId], *, all_files: bool) -> list[str]:

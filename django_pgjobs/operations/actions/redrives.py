@@ -38,9 +38,9 @@ from ...store.gates.admission import assign_positions, delete_positions
 from ...store.gates.dependencies import (
     find_dependents,
     find_unmet,
-    hold_cancellations,
     hold_dependents,
     hold_jobs,
+    lock_cancellations,
     lock_fallbacks,
 )
 from ...store.gates.hooks import withdraw_hooks
@@ -116,7 +116,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     job_ids = validate_job_ids(ids)
     with transaction.atomic(using=get_connection().alias):
         # Until the commit, keep other sessions from cancelling these jobs' dependents.
-        hold_cancellations(get_connection())
+        lock_cancellations(get_connection())
         allowed_ids = ids_in_tenant_scope(actor, job_ids)
         # Skip the jobs that have a failed parent, because they would only be cancelled again. They
         # can still come back below, as dependents of a redriven job.

@@ -24,8 +24,8 @@ from django.db.models.expressions import RawSQL
 from django.db.models.functions import Cast
 
 from ...arguments.codec import NOT_STORED_TAG
-from ...arguments.guards import unguard_value
 from ...arguments.payloads import WRAPPED_NOTICE, is_wrapped
+from ...arguments.version_stamps import unstamp_value
 from ...definitions.privacy.encryption import ENCRYPTED_MARK
 from ...handler.encryption import (
     CURSOR,
@@ -117,7 +117,7 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
     if after == before:
         return {}
     text = json.dumps(after, ensure_ascii=False)
-    was_encrypted = is_ciphertext(unguard_value(row.result))
+    was_encrypted = is_ciphertext(unstamp_value(row.result))
     return {"result": owner.encrypt(row.name, text, encrypts=was_encrypted)}
 
 

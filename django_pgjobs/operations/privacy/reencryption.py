@@ -21,9 +21,9 @@ from django.db.models import Case, F, Q, Value, When
 from django.db.models.functions import Cast
 
 from ...arguments.dict_order import describe_key_order, meta_with_key_order, read_key_order
-from ...arguments.guards import unguard_payload, unguard_value
 from ...arguments.payloads import encode, is_erased, not_stored_reason
 from ...arguments.safe_text import meta_for_new_form
+from ...arguments.version_stamps import unstamp_payload, unstamp_value
 from ...conf import get_connection, get_settings
 from ...definitions.files import read_remaining_files, referenced_files, write_files
 from ...definitions.privacy.encryption import (
@@ -308,7 +308,7 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
     if stored == FAILED:
         return None
     # Parse the value, and wrap it in a dict, because the functions below take a payload.
-    value = {row.name: unguard_value(stored)}
+    value = {row.name: unstamp_value(stored)}
     current_pass.key_ids |= key_ids_in(value)
     if encrypted_names(value):
         is_outdated = needs_new_key(value)
@@ -400,7 +400,7 @@ def _encrypted_payload(
         return None
     stored = ordered_payload(row)
     # Load the large arguments that are stored in files.
-    payload, file_problems = read_remaining_files(unguard_payload(stored))
+    payload, file_problems = read_remaining_files(unstamp_payload(stored))
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
     policy = current_pass.get_policy(row.job_name)
     # An argument that is already encrypted stays so, even if the job no longer declares that.

@@ -20,7 +20,7 @@ from ...conf import get_settings
 from ...exceptions import EnqueueError, InvalidOption
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
-from ...store.gates.batches import find_outsiders, hold_batch, join_batch, read_outsiders
+from ...store.gates.batches import find_outsiders, join_batch, keep_batch_open, read_outsiders
 from ...store.gates.dependencies import Dependency, add_dependencies, parse_gate_id
 from ..keys.succession import follow_successors
 from .after_commit import unblock_after_commit
@@ -57,7 +57,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new_batch_ids:
             # Keep the batch from finishing until this transaction ends.
-            hold_batch(connection, batch_id)
+            keep_batch_open(connection, batch_id)
         members = join_batch(connection, batch_id, ids, is_new=batch_id in new_batch_ids)
         problems = [member.problem for member in members if member.problem]
         if problems:

@@ -46,9 +46,9 @@ from ...utils.clock_lead import clock_lead
 from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_got_own_job
 from ..options import EnqueueOptions
+from .callers import Caller, find_caller, running_job_with_key
 from .claimed_arguments import has_other_arguments, has_other_saved_values
 from .former_names import copies_under_former_names, lookups_for_all_names
-from .origins import Origin, find_origin, running_job_with_key
 
 
 def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
@@ -66,17 +66,17 @@ def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: Enque
         # The caller accepts a loop, so no streak is counted.
         job.may_be_next_run = job.key_policy is None
         return
-    origin = find_origin(running, definition)
-    if origin is Origin.HANDLER and job.key_policy:
+    caller = find_caller(running, definition)
+    if caller is Caller.HANDLER and job.key_policy:
         # The handler has asked for whatever the policy does.
         return
-    if origin is Origin.SAVE:
+    if caller is Caller.SAVE:
         # A signal receiver or an ORM method is enqueueing the job.
         job.may_repeat_caller = _may_loop(job, definition)
     elif _is_later_or_different(job, running, definition, options):
         # The handler or one of its on_commit callbacks is asking for further work.
         job.may_be_next_run = job.key_policy is None
-    elif origin is Origin.COMMIT_HOOK:
+    elif caller is Caller.COMMIT_HOOK:
         # An on_commit callback from outside the handler is asking for the same work again.
         job.may_repeat_caller = _may_loop(job, definition)
 

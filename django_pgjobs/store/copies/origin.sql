@@ -22,7 +22,7 @@ FROM to_regclass('pgjobs_origin') AS origin (id)
 --
 -- The clients count only if they were written with the rest of the row. Before `migrate`, their column may be missing.
 --
--- Returns the fields of store.origin.Origin, or no row.
+-- Returns the fields of store.copies.origin.Origin, or no row.
 -- Index   pgjobs_origin_pkey
 SELECT origin.cluster_id, origin.database_name,
     ARRAY(SELECT jsonb_array_elements_text(stored.clients -> 'addresses')) AS addresses,

@@ -1,6 +1,6 @@
 -- output/append_output: store the text that a worker's handlers have written.
 --
--- pieces     jsonb  a list of store.output.NewPiece
+-- pieces     jsonb  a list of store.finish.output.NewPiece
 -- worker_id  text
 --
 -- Safe to repeat. The job's row isn't locked. A row that commits just after the lease was lost is harmless, because its
@@ -22,7 +22,7 @@ ON CONFLICT DO NOTHING
 
 -- output/discard_output: delete the text that handlers have discarded.
 --
--- pieces     jsonb  a list of store.output.NewPiece, each of which replaces the earlier rows of its section
+-- pieces     jsonb  a list of store.finish.output.NewPiece, each of which replaces the earlier rows of its section
 -- worker_id  text
 --
 -- Safe to repeat.
@@ -45,7 +45,7 @@ WHERE gone.job_id = job.id
 -- fence_tokens  bigint[]
 -- worker_id     text
 --
--- Returns the fields of store.output.KeptOutput for each attempt that has kept text.
+-- Returns the fields of store.finish.output.KeptOutput for each attempt that has kept text.
 -- Locks   the deleted rows, until commit.
 -- Index   jobs_active_pkey, pgjobs_output_pkey, pgjobs_steps_pkey
 WITH pieces AS MATERIALIZED (
@@ -73,7 +73,7 @@ GROUP BY pieces.fence_token
 -- claims   integer[]  the job's latest claim
 -- numbers  integer[]  the last row of that claim that the reader has; null to read the whole output
 --
--- Returns the fields of store.output.StoredPiece, in order.
+-- Returns the fields of store.finish.output.StoredPiece, in order.
 -- Locks   nothing.
 -- Index   pgjobs_output_pkey, pgjobs_steps_pkey
 SELECT job.reader, found.claim, found.number, found.is_cut, found.text, found.plain_length IS NOT NULL AS is_encrypted,

@@ -49,9 +49,9 @@ def insert_batch(connection: Executor, *, name: str) -> int:
     return int(fetch_value(connection, "dependencies/insert_batch", {"name": name}))
 
 
-def hold_batch(connection: Executor, batch_id: int) -> None:
+def keep_batch_open(connection: Executor, batch_id: int) -> None:
     """Lock a batch, so that it can't finish before this transaction commits its new members."""
-    execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
+    execute(connection, "dependencies/keep_batch_open", {"batch_id": batch_id})
 
 
 def join_batch(

@@ -9,7 +9,7 @@ VALUES (%(name)s::text)
 RETURNING id
 
 
--- dependencies/hold_batch: keep a batch open until this transaction ends.
+-- dependencies/keep_batch_open: keep a batch open until this transaction ends.
 --
 -- batch_id  bigint
 --
@@ -28,7 +28,7 @@ FOR KEY SHARE
 -- batch_id  bigint
 -- ids       bigint[]
 --
--- Runs after hold_batch, in the transaction that inserts the jobs, so no claim has seen them. Handlers
+-- Runs after keep_batch_open, in the transaction that inserts the jobs, so no claim has seen them. Handlers
 -- find their batch in `meta`.
 --
 -- A member may depend on other members, and on anything older than the batch. Anything else might itself

@@ -6,11 +6,11 @@ unblocked, or has to be cancelled because a parent didn't end as it required. A 
 dependents only after a job that is *marked* as having some (``watch_jobs``).
 
 A redrive can undo a parent's failure, so it must not overlap with cancelling that parent's
-dependents. A redrive calls ``hold_cancellations``, and a transaction that wants to cancel calls
+dependents. A redrive calls ``lock_cancellations``, and a transaction that wants to cancel calls
 ``begin_cancellations``. They take conflicting advisory locks.
 
 "Hold" has two meanings in the names of statements. ``hold_jobs`` and ``hold_dependents`` block
-jobs at a gate. ``hold_cancellations`` changes no job, and only takes those locks.
+jobs at a gate. ``lock_cancellations`` changes no job, and only takes those locks.
 """
 
 from __future__ import annotations
@@ -256,9 +256,9 @@ def begin_cancellations(connection: Executor) -> bool:
     return bool(fetch_value(connection, "dependencies/begin_cancellations", {}))
 
 
-def hold_cancellations(connection: Executor) -> None:
+def lock_cancellations(connection: Executor) -> None:
     """Take a redrive's locks, so that no dependents are cancelled until this transaction ends."""
-    execute(connection, "dependencies/hold_cancellations", {})
+    execute(connection, "dependencies/lock_cancellations", {})
 
 
 def find_dependents(

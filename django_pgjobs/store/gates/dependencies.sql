@@ -324,7 +324,7 @@ SELECT current_setting('transaction_isolation') = 'read committed'
     AND pg_try_advisory_xact_lock(1785881956, pg_backend_pid() & 15) AS is_allowed
 
 
--- dependencies/hold_cancellations: prevent dependents of failed jobs from being cancelled, until this transaction ends.
+-- dependencies/lock_cancellations: prevent dependents of failed jobs from being cancelled, until this transaction ends.
 --
 -- The first statement of a redrive. A dependent of a redriven job was then either cancelled earlier, and
 -- find_dependents returns it, or it stays blocked.
@@ -427,7 +427,7 @@ WHERE (SELECT @is_under_way(job) FROM jobs_active AS job WHERE job.id = released
 -- ids     bigint[]
 -- caller  bigint    the job whose handler redrives, because a fallback may retry its own parent; or null
 --
--- Runs after hold_cancellations, which covers the fallbacks that are still blocked on a parent.
+-- Runs after lock_cancellations, which covers the fallbacks that are still blocked on a parent.
 --
 -- Returns `id` of each job that can't be redriven, because its fallback is under way or locked.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -452,7 +452,7 @@ WHERE released.fallback_id IS DISTINCT FROM %(caller)s::bigint
 --
 -- ids  bigint[]
 --
--- Returns `id` of each, and `is_redriving`: it is a dependent, and another session has a redrive open. See hold_cancellations.
+-- Returns `id` of each, and `is_redriving`: it is a dependent, and another session has a redrive open. See lock_cancellations.
 -- Index   jobs_active_pkey
 SELECT missed.id,
     missed.is_dependent AND EXISTS (

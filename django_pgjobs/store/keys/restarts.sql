@@ -2,7 +2,7 @@
 --
 -- ids  bigint[]  unfinished jobs
 --
--- Returns `id` and `state` of each such job: see store.restarts.HolderState.
+-- Returns `id` and `state` of each such job: see store.keys.restarts.HolderState.
 -- Index   jobs_active_pkey
 SELECT wanted.id,
     job.state

@@ -199,7 +199,7 @@ RETURNING job.id
 -- own_id            bigint    the job whose handler is asking, which has started; null for none
 --
 -- Returns `position` (from 1), `id`, `state`, `holds_key`, `is_latest`, `is_superseded` and `awaits_parents`: see
--- store.keys.Duplicate.
+-- store.keys.unique_keys.Duplicate.
 -- Index   jobs_active_idempotency, jobs_active_pkey
 SELECT wanted.position,
     twin.id,
@@ -268,7 +268,7 @@ JOIN own ON own.tenant_id = wanted.tenant_id
 --
 -- ids  bigint[]
 --
--- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.SelfEnqueuingJob.
+-- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.unique_keys.SelfEnqueuingJob.
 -- Index   jobs_active_pkey
 SELECT given.id,
     job.is_cancelled,

@@ -163,7 +163,7 @@ SELECT ARRAY(SELECT jsonb_path_query(payload, '$.*."$file"[0]') #>> '{}' FROM jo
 -- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that a redrive
 -- skips the job. A result is marked as erased too, because a missing one would be read as None.
 --
--- If one of the jobs has an unfinished successor, run hold_cancellations first. Otherwise this could miss the copy of
+-- If one of the jobs has an unfinished successor, run lock_cancellations first. Otherwise this could miss the copy of
 -- the result that the successor gets.
 --
 -- Returns the number of `jobs`.

@@ -34,7 +34,7 @@ RETURNING kept.cursor::text,
 -- There are two fencing checks. The one on the job's row rejects an attempt that has lost the job. The one on the
 -- cursor's row covers a statement that waited for the next attempt to commit, as only the locked row is reread.
 --
--- Returns `keeps_snapshot` (see hold_job), or no row if the lease is lost or take_cursor was never run.
+-- Returns `keeps_snapshot` (see check_fence), or no row if the lease is lost or take_cursor was never run.
 -- Locks   the row of job_cursors, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey
 UPDATE job_cursors

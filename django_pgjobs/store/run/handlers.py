@@ -178,23 +178,23 @@ def skip_on_serialization_failure(connection: BaseDatabaseWrapper) -> Iterator[N
             raise
 
 
-def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
+def check_fence(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
     """Run the fencing check. Return ``[cancel_requested]``, or ``[]`` if the lease is lost."""
     params = {"job_id": job_id, "fence_token": fence_token}
-    return fetch_values(connection, "handlers/hold_job", params)
+    return fetch_values(connection, "handlers/check_fence", params)
 
 
 def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) -> list[bool]:
-    """Like ``hold_job``, but keep no lock, and answer even if the snapshot is out of date."""
+    """Like ``check_fence``, but keep no lock, and answer even if the snapshot is out of date."""
     with skip_on_serialization_failure(connection):
-        rows = hold_job(connection, job_id, fence_token)
+        rows = check_fence(connection, job_id, fence_token)
         # Rolling back the savepoint releases the row lock.
         transaction.set_rollback(True, using=connection.alias)
         return rows
     # This is reached only if the block was undone: the row has changed since the snapshot. Read it
     # on a separate connection.
     with connection.wrap_database_errors, connect_separately(connection.alias) as other:
-        return hold_job(other, job_id, fence_token)
+        return check_fence(other, job_id, fence_token)
 
 
 def has_transaction(connection: Executor) -> TypeGuard[BaseDatabaseWrapper]:

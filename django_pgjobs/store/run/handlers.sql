@@ -1,4 +1,4 @@
--- handlers/hold_job: do the fencing check in a transaction whose snapshot may be old.
+-- handlers/check_fence: do the fencing check in a transaction whose snapshot may be old.
 --
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
@@ -17,7 +17,7 @@ WHERE jobs_active.id = %(job_id)s::bigint
 FOR KEY SHARE
 
 
--- handlers/save_receipt: record an atomic job's success as its last cursor. Run hold_job first.
+-- handlers/save_receipt: record an atomic job's success as its last cursor. Run check_fence first.
 --
 -- id           bigint
 -- fence_token  bigint  of the attempt

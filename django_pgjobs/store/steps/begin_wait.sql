@@ -9,7 +9,7 @@
 -- until        timestamptz
 -- topics       jsonb     the names of the messages that it waits for; null for its own name
 -- awaited_id   bigint    the job or batch, or null
--- message      text      see store.steps.Step.follow
+-- message      text      see store.steps.step_rows.Step.follow
 -- is_parallel  boolean
 -- is_watched   boolean   the awaited job or batch is on this shard, so maintenance can tell when it has finished
 --

@@ -4,7 +4,7 @@
 --
 -- Run take_cursor first, which waits for a step that an earlier attempt is committing.
 --
--- Returns the fields of store.steps.Step for each step, in the order in which they finished.
+-- Returns the fields of store.steps.step_rows.Step for each step, in the order in which they finished.
 -- Index   pgjobs_steps_pkey, jobs_active_pkey
 SELECT step.name,
     step.kind,
@@ -65,7 +65,7 @@ CROSS JOIN LATERAL (SELECT FROM pgjobs_steps AS step WHERE step.job_id = given.i
 -- it reads the steps, so it either waits for this transaction or makes this statement write nothing. A result
 -- is never overwritten.
 --
--- Returns `cancel_requested`, `has_failures` (see reset_attempts) and `keeps_snapshot` (see hold_job), or no
+-- Returns `cancel_requested`, `has_failures` (see reset_attempts) and `keeps_snapshot` (see check_fence), or no
 -- row if the lease is lost.
 -- Locks   the rows of job_cursors and pgjobs_steps, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey

@@ -41,7 +41,7 @@ from ..run.connections.redis_pools import RedisPools
 from ..run.outcomes.reporting import errors_logged, log_in_thread
 from ..run.slots import repair_slot, return_pooled_connections
 from ..run.stopping.halts import haltable
-from ..run.stopping.origins import is_fenced
+from ..run.stopping.starters import is_fenced
 from ..watchdog import VitalThread
 
 #: With more abandoned threads than this, the worker has to restart. Each may hold connections.
@@ -207,12 +207,12 @@ class OrmThread(Executor):
 def _detach_connections(attempt: Attempt, connections: list[Any]) -> None:
     """Detach the shared connections from an attempt whose call has returned.
 
-    When an attempt is stopped, the queries of the connections that name it in ``pgjobs_origin``
+    When an attempt is stopped, the queries of the connections that name it in ``pgjobs_starter``
     are cancelled. That must not hit another attempt's call. If the attempt has already been
     stopped, the connections are closed, so that the next call gets new ones.
     """
     for connection in connections:
-        connection.pgjobs_origin = None
+        connection.pgjobs_starter = None
     if is_fenced(attempt.handler_context):
         close_connections()
 

@@ -26,7 +26,7 @@ from ..run.stopping.deadlines import explain_timeout
 from ..run.stopping.halts import halt
 from ..run.stopping.interrupts import CLEANUP_WITHIN
 from ..run.stopping.leftovers import cancel_tasks, ending_leftovers_after
-from ..run.stopping.origins import fence
+from ..run.stopping.starters import fence
 from ..watchdog import run_in_thread
 
 #: Seconds that a halted handler gets to return before it counts as stuck.

@@ -18,7 +18,7 @@ from ..run.handler_call import call
 from ..run.slots import repair_slot, return_pooled_connections
 from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
 from ..run.stopping.interrupts import Interrupt
-from ..run.stopping.origins import fence
+from ..run.stopping.starters import fence
 from ..watchdog import CHECK_EVERY, VitalThread, run_in_thread
 
 

@@ -34,7 +34,7 @@ from ...store.finish.finishing import EndedJob, RecordedSuccess, Success
 from ...store.run.handlers import (
     SuccessRecorder,
     begin_record,
-    hold_job,
+    check_fence,
     read_receipt,
     recheck_job,
     save_receipt,
@@ -125,7 +125,7 @@ def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
     """Save a receipt if the job may commit. Return False after a serialization failure."""
     key = success.id, success.fence_token
     with skip_on_serialization_failure(connection):
-        _check_may_commit(success, hold_job(connection, *key))
+        _check_may_commit(success, check_fence(connection, *key))
         save_receipt(connection, success)
         return True
     # This is reached only if skip_on_serialization_failure() has suppressed a serialization

@@ -1,7 +1,7 @@
 """Set up the event loops in which handlers run, and track the loops that handlers start.
 
 When the worker ends an attempt early, it cancels the asyncio tasks that the attempt has started.
-So each task needs an *origin*, which names its attempt (stopping/origins.py). An attempt that has
+So each task needs a *starter*, which names its attempt (stopping/starters.py). An attempt that has
 been ended early is *fenced*.
 """
 
@@ -17,7 +17,7 @@ from ...exceptions import LeaseLost
 from ...handler.context import JobContext, running_job
 from ..process_changes import patch
 from .stopping.halts import Halted
-from .stopping.origins import Origin, create_task, origins
+from .stopping.starters import Starter, create_task, starters
 
 #: The worker calls async handlers through ``async_to_sync()`` too, but stops those by itself.
 _WORKER_PACKAGE: Final = "django_pgjobs.worker."
@@ -56,24 +56,24 @@ def track_async_to_sync() -> None:
         module = str(getattr(wrapped_function(call), "__module__", ""))
         if (job := running_job()) is None or module.startswith(_WORKER_PACKAGE):
             return start()
-        origin = Origin(job.id, job._fence_token)
-        return _run_for(job, origin, start, is_cleanup=origin.is_fenced(job))
+        starter = Starter(job.id, job._fence_token)
+        return _run_for(job, starter, start, is_cleanup=starter.is_fenced(job))
 
     patch(AsyncToSyncCall, "main_wrap", tracked)
 
 
 async def _run_for(
-    job: JobContext, origin: Origin, start: Callable[[], Awaitable[None]], *, is_cleanup: bool
+    job: JobContext, starter: Starter, start: Callable[[], Awaitable[None]], *, is_cleanup: bool
 ) -> None:
-    """Give the current task its origin, and then await the call.
+    """Give the current task its starter, and then await the call.
 
     ``is_cleanup`` means that the attempt was already fenced when it made the call. The call is
     then part of the handler's cleanup, and isn't cancelled here.
     """
-    # In one of our own loops, the task already has an origin.
-    if (task := current_task()) is not None and task not in origins:
-        origins[task] = origin
+    # In one of our own loops, the task already has a starter.
+    if (task := current_task()) is not None and task not in starters:
+        starters[task] = starter
         # The attempt may have ended while the loop was starting, and missed the task.
-        if origin.is_fenced(job) and not is_cleanup:
+        if starter.is_fenced(job) and not is_cleanup:
             task.cancel()
     await start()

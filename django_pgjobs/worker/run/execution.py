@@ -53,7 +53,7 @@ from ...handler.locales import activate_locale
 from ...handler.middleware import GetResult
 from ...handler.reruns import find_rerun_error
 from ...handler.timeouts import TimeoutExtension, has_timed_out, monotonic
-from ...producer.keys.origins import record_hook_origins
+from ...producer.keys.callers import record_hook_callers
 from ...schema.job_meta import OLDER_JOB, read_meta_entry
 from ...utils.decimals import copy_decimal_context
 from ..attempts import Attempt
@@ -101,7 +101,7 @@ Chunk = Sequence[Attempt]
 @once
 def _track_commit_hooks() -> None:
     """Patch ``on_commit``, so that a unique enqueue in a callback knows what has caused it."""
-    patch(BaseDatabaseWrapper, "on_commit", record_hook_origins(BaseDatabaseWrapper.on_commit))
+    patch(BaseDatabaseWrapper, "on_commit", record_hook_callers(BaseDatabaseWrapper.on_commit))
 
 
 @dataclass(kw_only=True)

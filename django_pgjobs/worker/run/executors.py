@@ -21,12 +21,12 @@ from ...adapters.asgiref import SyncToAsyncCall
 from ...handler.context import JobContext, running_job
 from ...handler.submitted_calls import call_for_job, parent_job
 from ...handler.timeouts import has_timed_out
-from ...producer.keys.origins import record_await_origins
+from ...producer.keys.callers import record_await_callers
 from ..process_changes import once, patch
 from .event_loops import track_async_to_sync
 from .outcomes.reporting import errors_logged, log_in_thread
-from .stopping.origins import Origin, origins, started_by
 from .stopping.sharing import find_shared
+from .stopping.starters import Starter, started_by, starters
 
 #: For each call that was submitted to a ``ProcessPoolExecutor``, that executor's ``id()``.
 _process_pools: Final = WeakKeyDictionary[Future[Any], int]()
@@ -38,7 +38,7 @@ def track_executor_calls() -> None:
     for executor_class in (ThreadPoolExecutor, ProcessPoolExecutor):
         patch(executor_class, "submit", _tracked(executor_class.submit))
     # This one lets a unique enqueue inside sync_to_async() know what has caused it.
-    patch(SyncToAsyncCall, "__call__", record_await_origins(SyncToAsyncCall.__call__))
+    patch(SyncToAsyncCall, "__call__", record_await_callers(SyncToAsyncCall.__call__))
     track_async_to_sync()
 
 
@@ -51,7 +51,7 @@ def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:
         if (job := running_job()) is not None:
             if isinstance(executor, ProcessPoolExecutor):
                 _process_pools[future] = id(executor)
-            origins[future] = Origin(job.id, job._fence_token)
+            starters[future] = Starter(job.id, job._fence_token)
         return future
 
     return tracked

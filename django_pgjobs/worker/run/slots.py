@@ -27,8 +27,8 @@ from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
 from .connections.cleanup import QueryMonitor, close_connection, close_connections
 from .outcomes.reporting import errors_logged, log_in_thread
-from .stopping.origins import Origin, origins
 from .stopping.programs import kill_programs
+from .stopping.starters import Starter, starters
 
 #: The thread that has taken each connection from one of Django's connection pools.
 _borrowers: Final[dict[Any, threading.Thread]] = {}
@@ -88,7 +88,7 @@ def _kill_loop_programs(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> No
             issubclass(type(referrer), asyncio.SubprocessTransport)
             and vars(referrer).get("_loop") is loop
         ):
-            origins[referrer.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
+            starters[referrer.get_extra_info("subprocess")] = Starter(owner.id, owner._fence_token)
     kill_programs(owner)
 
 

@@ -17,7 +17,7 @@ from django.db.models import F, Manager
 from django_pgjobs import JobContext, Snooze, enqueue_many, operations
 from django_pgjobs.exceptions import LeaseLost, StorageUnavailable
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer.keys import origins
+from django_pgjobs.producer.keys import callers
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.testing import advance, run_jobs
 
@@ -294,7 +294,7 @@ def test_an_async_handler_can_catch_a_frozen_exception(declare, unique_by):
 @pytest.mark.parametrize(("key", "walks"), [(None, False), ("a", True)])
 def test_only_a_job_with_a_key_walks_its_stack(declare, monkeypatch, key, walks):
     frames = []
-    monkeypatch.setattr(origins, "walk_stack", lambda frame: frames.append(frame) or ())
+    monkeypatch.setattr(callers, "walk_stack", lambda frame: frames.append(frame) or ())
 
     @declare
     async def export():

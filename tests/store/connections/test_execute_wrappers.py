@@ -20,7 +20,7 @@ from django_pgjobs.monitoring import health
 from django_pgjobs.operations import put_schedule
 from django_pgjobs.store.celery.results import locked_chord
 from django_pgjobs.store.monitoring.server import read_only
-from django_pgjobs.store.run.handlers import SuccessRecorder, hold_job
+from django_pgjobs.store.run.handlers import SuccessRecorder, check_fence
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo, noop
 
@@ -103,7 +103,7 @@ def test_an_atomic_jobs_pipeline_runs(rewriting, monkeypatch):
     monkeypatch.setattr(wrapper, "pgjobs_is_watched", True, raising=False)
 
     with transaction.atomic():
-        assert hold_job(SuccessRecorder(wrapper), 1, 1) == []
+        assert check_fence(SuccessRecorder(wrapper), 1, 1) == []
 
 
 def test_the_edits_of_other_wrappers_are_kept():

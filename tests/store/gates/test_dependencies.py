@@ -404,7 +404,7 @@ def test_a_job_keeps_its_meta_when_it_joins_a_batch_that_is_partly_finished():
 
 
 def test_a_redrive_takes_every_lock_that_a_cancellation_may_choose():
-    dependencies.hold_cancellations(connection)
+    dependencies.lock_cancellations(connection)
 
     own = "locktype = 'advisory' AND pid = pg_backend_pid() AND mode = 'ShareLock'"
     assert select("objid", "pg_locks", own) == list(range(16))

@@ -25,8 +25,8 @@ from django_pgjobs.worker.capacity import SPARE, PoolLoad
 from django_pgjobs.worker.pools import factory, stuck_handlers
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.stopping.halts import Halted
-from django_pgjobs.worker.run.stopping.origins import is_fenced
 from django_pgjobs.worker.run.stopping.sharing import skip_shared_search
+from django_pgjobs.worker.run.stopping.starters import is_fenced
 from django_pgjobs.worker.watchdog import run_in_thread
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import chunk_of, new_attempt

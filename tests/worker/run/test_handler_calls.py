@@ -22,7 +22,7 @@ from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.execution import AsyncExecution
 from django_pgjobs.worker.run.outcomes.end_attempt import end_from_outside
 from django_pgjobs.worker.run.outcomes.reporting import mark_lease_lost
-from django_pgjobs.worker.run.stopping.origins import is_fenced
+from django_pgjobs.worker.run.stopping.starters import is_fenced
 from tests import factories
 from tests.fixtures.workers import wait_until
 from tests.store import calls

@@ -172,7 +172,7 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
 -- successor_of(job): the id of the job whose arguments have superseded those of this one, or null.
 -- The successor is recorded in job_keys under the key's gate, with the time of its replace or, with
 -- debounce, of its start.
--- For a replace of several jobs, see store.keys.keep_latest.
+-- For a replace of several jobs, see store.keys.unique_keys.keep_latest.
 (
     SELECT latest.job_id
     FROM (

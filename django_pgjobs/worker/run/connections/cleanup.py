@@ -11,7 +11,7 @@ three parts:
 2. ``end_database_work`` runs when an attempt is interrupted. It ends that attempt's queries and
    transactions. It also *fences* the attempt, after which its queries raise LeaseLost.
 3. ``QueryMonitor`` sees each query of a job, and notes what the other two need: whether the query
-   spoils the session, and which attempt uses the connection (its *origin*). It also prefixes the
+   spoils the session, and which attempt uses the connection (its *starter*). It also prefixes the
    query with a comment that has the job's id, for ``pg_stat_activity`` and the server log.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
@@ -43,7 +43,7 @@ from ....store.connections.execute_wrappers import with_last_wrapper
 from ....store.connections.outages import is_unavailable
 from ....store.connections.placeholders import NumberedCursor
 from ..outcomes.reporting import errors_logged, log
-from ..stopping.origins import Origin, check_not_fenced, fence
+from ..stopping.starters import Starter, check_not_fenced, fence
 from .other_threads import ConnectionCheck, may_serve_jobs
 from .reuse import (
     changes_session_state,
@@ -134,7 +134,7 @@ def clean_connections() -> None:
         # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
-            connection.pgjobs_origin = None  # type: ignore[attr-defined]
+            connection.pgjobs_starter = None  # type: ignore[attr-defined]
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue
@@ -253,8 +253,8 @@ def _connections_used_by(job: JobContext) -> list[Any]:
     wrappers = [reference() for reference in _monitored_connections.valuerefs()]
     used = []
     for wrapper in wrappers:
-        origin = getattr(wrapper, "pgjobs_origin", None)
-        if origin and origin.is_in(job):
+        starter = getattr(wrapper, "pgjobs_starter", None)
+        if starter and starter.is_in(job):
             used.append(wrapper)
     return used
 
@@ -347,7 +347,7 @@ class QueryMonitor:
         connection = context["connection"]
         if job is None or _uses_test_session(connection):
             return execute(sql, params, many, context)
-        # Refuse the query before it overwrites pgjobs_origin. Another job may be using this
+        # Refuse the query before it overwrites pgjobs_starter. Another job may be using this
         # connection, and end_database_work() would no longer find it for that job.
         check_not_fenced(job)
         if isinstance(sql, str):
@@ -367,7 +367,7 @@ class QueryMonitor:
         token = may_use_replica.set(connection.autocommit and not is_ours)
         try:
             connection.pgjobs_is_querying = True
-            connection.pgjobs_origin = Origin(job.id, job._fence_token)
+            connection.pgjobs_starter = Starter(job.id, job._fence_token)
             # Check again, so that a concurrent end_database_work() either sees this query or
             # prevents it.
             check_not_fenced(job)

@@ -2,7 +2,7 @@
 
 The *grace period* is the time that a handler gets to end by itself after it was interrupted. To
 *halt* code is to raise ``Halted`` in it again and again, until it has ended. Only the code of a
-*fenced* attempt is halted: one that the worker has ended early (origins.py).
+*fenced* attempt is halted: one that the worker has ended early (starters.py).
 
 An attempt's code is its handler, and the calls that an async handler makes in other threads. Each
 of them runs in a ``with Haltable(...)`` statement, which this module calls a *block*. A thread
@@ -33,8 +33,8 @@ from ....handler.timeouts import has_timed_out, monotonic, uninterruptible
 from ...frames import Frame, frames_of_thread
 from ...watchdog import VitalThread, run_in_thread
 from .interrupts import Interrupt, may_raise_in
-from .origins import Origin, current_branch
 from .safe_points import can_raise
+from .starters import Starter, current_branch
 from .trace_hooks import TraceHook
 
 #: Seconds between checks of what an attempt is still running.
@@ -88,9 +88,9 @@ class Haltable:
         self._first_discarded_at = 0.0
 
     @property
-    def origin(self) -> Origin:
+    def starter(self) -> Starter:
         """Where the code was started."""
-        return Origin(self.job.id, self.job._fence_token, self._branch, self.thread_id)
+        return Starter(self.job.id, self.job._fence_token, self._branch, self.thread_id)
 
     @uninterruptible
     def __enter__(self) -> Self:
@@ -255,7 +255,7 @@ def is_running(job: JobContext) -> bool:
 def _list_blocks(job: JobContext) -> list[Haltable]:
     # is_in() leaves out the blocks in asyncio tasks that other jobs use too.
     return [
-        block for block in _entered_blocks.copy() if block.job is job and block.origin.is_in(job)
+        block for block in _entered_blocks.copy() if block.job is job and block.starter.is_in(job)
     ]
 
 
@@ -266,6 +266,6 @@ def _halt_blocks(job: JobContext) -> bool:
     """
     blocks = _list_blocks(job)
     for block in blocks:
-        if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
+        if block.starter.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()
     return bool(blocks)

@@ -2,7 +2,7 @@
 
 These *leftovers* are its subprocesses (*programs*), asyncio tasks, calls that are queued in an
 executor, queries and transactions. Whatever other jobs can reach is *shared*, and keeps running:
-see sharing.py. To *fence* an attempt is to refuse its further queries and programs (origins.py).
+see sharing.py. To *fence* an attempt is to refuse its further queries and programs (starters.py).
 
 Every early end of an attempt goes through ``ending_leftovers_after``, whether its handler has
 returned or not.
@@ -23,9 +23,9 @@ from ...watchdog import run_in_thread
 from ..connections.cleanup import end_database_work
 from ..executors import cancel_queued_calls_if_timed_out
 from ..outcomes.reporting import errors_logged, log_in_thread
-from .origins import fence, started_by
 from .programs import has_programs_in_group, kill_programs, killing_awaited_programs
 from .sharing import find_shared
+from .starters import fence, started_by
 
 #: Seconds that cancelled tasks get to clean up before their queries are refused.
 _TASKS_END_WITHIN: Final = 1.0
@@ -82,12 +82,12 @@ def cancel_tasks(job: JobContext) -> None:
     with errors_logged(_CLEANUP_FAILED):
         tasks, names = started_by(job, asyncio.Task), []
         shared = {} if all(task.done() for task in tasks) else find_shared(job)
-        for task, origin in tasks.items():
+        for task, starter in tasks.items():
             if task.done():
                 continue
             # Marking its branch also spares the queries and programs that the task starts.
-            if id(task) in shared and origin.branch:
-                origin.branch.is_shared = True
+            if id(task) in shared and starter.branch:
+                starter.branch.is_shared = True
                 continue
             if not task.cancelling():
                 names.append(getattr(task.get_coro(), "__qualname__", task.get_name()))

@@ -1,7 +1,7 @@
 """Track the subprocesses that handlers start, and kill those of an attempt that is interrupted.
 
 A *program* is such a subprocess: a ``subprocess.Popen`` or a ``multiprocessing`` process. Its
-*origin* records the attempt and the thread that started it (origins.py).
+*starter* records the attempt and the thread that started it (starters.py).
 
 Jobs share a process, so another job may use a program too. The worker kills only an attempt's
 *own* programs, of which there are two kinds:
@@ -45,8 +45,8 @@ from ..stacks import is_inside
 from .halts import Halted
 from .interrupts import stop_sparing_libraries
 from .library_calls import PROGRAM_WAITS, is_import
-from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
+from .starters import Starter, check_not_fenced, executor_processes, started_by, starters
 
 #: A thread whose stack has this code may be starting a process for an executor.
 _EXECUTOR_SUBMIT_CODE: Final = ProcessPoolExecutor.submit.__code__
@@ -74,8 +74,8 @@ def kill_programs(job: JobContext) -> None:
     kill_awaited_programs(job)
     if programs := [
         program
-        for program, origin in _running_programs(job).items()
-        if not _is_needed_by_pool(program, origin)
+        for program, starter in _running_programs(job).items()
+        if not _is_needed_by_pool(program, starter)
     ]:
         shared = find_shared(job)
         _kill(job, [program for program in programs if not _is_shared(program, shared)])
@@ -105,9 +105,9 @@ def killing_all_programs_if_any_awaited(job: JobContext) -> Iterator[None]:
         kill_programs(job)
 
 
-def _running_programs(job: JobContext) -> dict[Any, Origin]:
+def _running_programs(job: JobContext) -> dict[Any, Starter]:
     started = started_by(job, Popen, BaseProcess)
-    return {program: origin for program, origin in started.items() if _live_pid(program)}
+    return {program: starter for program, starter in started.items() if _live_pid(program)}
 
 
 def _live_pid(program: Any) -> int | None:
@@ -123,8 +123,8 @@ def _awaited_programs(job: JobContext) -> list[Any]:
     """Return an attempt's running programs whose exit their starting thread is waiting for."""
     return [
         program
-        for program, origin in _running_programs(job).items()
-        if _waits_for(origin.thread_id, program)
+        for program, starter in _running_programs(job).items()
+        if _waits_for(starter.thread_id, program)
     ]
 
 
@@ -139,13 +139,13 @@ def _waits_for(thread_id: int, program: object) -> bool:
     return is_waiting and not any(map(is_import, frames))
 
 
-def _is_needed_by_pool(program: object, origin: Origin) -> bool:
+def _is_needed_by_pool(program: object, starter: Starter) -> bool:
     """Return whether a process must be spared, because a process pool still needs it."""
     # Spare the workers of a multiprocessing.Pool, which would replace them and then deadlock in
     # terminate(). Also spare a process while ProcessPoolExecutor.submit() is starting it. The
     # executor may be shared, but it has no reference to the process yet, so that looks unshared.
     return isinstance(program, BaseProcess) and (
-        "PoolWorker" in program.name or is_inside(origin.thread_id, _EXECUTOR_SUBMIT_CODE)
+        "PoolWorker" in program.name or is_inside(starter.thread_id, _EXECUTOR_SUBMIT_CODE)
     )
 
 
@@ -178,13 +178,13 @@ def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
     finally:
         # Let a pending interrupt be raised inside library code too. Otherwise a library that reads
         # from a killed program would treat its truncated output as complete.
-        for origin in filter(None, map(origins.get, programs)):
-            stop_sparing_libraries(origin.thread_id)
+        for starter in filter(None, map(starters.get, programs)):
+            stop_sparing_libraries(starter.thread_id)
         for pid in pids:
             _signal(pid, signal.SIGKILL)
         # Several threads may be killing the same programs. Only the one that removes their
-        # origins logs the kill.
-        removed = [program for program in programs if origins.pop(program, None)]
+        # starters logs the kill.
+        removed = [program for program in programs if starters.pop(program, None)]
         if removed and names:
             message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, names)
@@ -222,7 +222,7 @@ def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
 
     ``shared`` is the result of ``find_shared``.
     """
-    tracked = [*shared.values(), *(key() for key in origins.keyrefs())]
+    tracked = [*shared.values(), *(key() for key in starters.keyrefs())]
     programs = [resource for resource in tracked if isinstance(resource, (Popen, BaseProcess))]
     spared = [
         pid for program in programs if _is_shared(program, shared) and (pid := _live_pid(program))
@@ -286,7 +286,7 @@ def _exit_codes(job: JobContext) -> Iterator[int]:
 
 
 def _tracked(start: Callable[..., None]) -> Callable[..., None]:
-    """Wrap a method that starts a program, so that it records the program's origin.
+    """Wrap a method that starts a program, so that it records the program's starter.
 
     An attempt that has been ended early is *fenced*. It may start no more programs, and gets
     LeaseLost instead.
@@ -299,14 +299,14 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
             return start(program, *args, **kwargs)
         check_not_fenced(job)
         start(program, *args, **kwargs)
-        origins[program] = origin = Origin(job.id, job._fence_token)
+        starters[program] = starter = Starter(job.id, job._fence_token)
         if isinstance(program, Popen):
             _keep_referenced(job, program)
-        elif is_inside(origin.thread_id, _EXECUTOR_SUBMIT_CODE):
+        elif is_inside(starter.thread_id, _EXECUTOR_SUBMIT_CODE):
             executor_processes.add(program)
         try:
             # Check again: another thread may have fenced the attempt and killed its programs
-            # before this one had an origin.
+            # before this one had a starter.
             check_not_fenced(job)
         except LeaseLost:
             _kill(job, [program])

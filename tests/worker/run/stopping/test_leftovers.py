@@ -32,9 +32,9 @@ from django_pgjobs.worker.run.stopping import leftovers, programs
 from django_pgjobs.worker.run.stopping.halts import HaltableExecutor, Halted, halt_leftover_calls
 from django_pgjobs.worker.run.stopping.interrupts import release_logging_locks
 from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
-from django_pgjobs.worker.run.stopping.origins import create_task, fence, is_fenced
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
 from django_pgjobs.worker.run.stopping.sharing import skip_shared_search
+from django_pgjobs.worker.run.stopping.starters import create_task, fence, is_fenced
 from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.slots import configure, query

@@ -4,10 +4,10 @@ This matters when a running job enqueues a job with its own unique key. If the h
 itself, it wants another run. If a signal receiver does it because the handler has saved a row, the
 job might loop forever (next_runs.py).
 
-``find_origin`` decides by walking up the stack. Two things can't be seen there: who has registered
+``find_caller`` decides by walking up the stack. Two things can't be seen there: who has registered
 a *commit hook* (an ``on_commit`` callback), and who awaits a ``sync_to_async`` call. So the worker
-wraps those two functions, with ``record_hook_origins`` and ``record_await_origins``, to record the
-origin.
+wraps those two functions, with ``record_hook_callers`` and ``record_await_callers``, to record the
+caller.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from ...handler.chunks import ChunkedJob
 from ...handler.context import JobContext, rerun_state, running_job
 
 
-class Origin(Enum):
+class Caller(Enum):
     """The code that makes a call during an attempt."""
 
     #: The handler, or a function that it calls.
@@ -43,8 +43,8 @@ class Origin(Enum):
     SAVE = auto()
 
 
-#: The origin of the coroutine that awaits the current ``sync_to_async`` call.
-_awaited_from: Final = ContextVar("pgjobs_awaited_from", default=Origin.HANDLER)
+#: The caller of the coroutine that awaits the current ``sync_to_async`` call.
+_awaited_from: Final = ContextVar("pgjobs_awaited_from", default=Caller.HANDLER)
 
 
 def _running_job_if_keyed() -> JobContext | None:
@@ -62,12 +62,12 @@ def running_job_with_key(definition: JobDefinition) -> JobContext | None:
     return running if running is not None and running.name in definition.names else None
 
 
-def find_origin(running: JobContext, definition: JobDefinition) -> Origin:
-    """Return the origin of the current call.
+def find_caller(running: JobContext, definition: JobDefinition) -> Caller:
+    """Return the caller of the current call.
 
     The search ends at the handler, or at a function that is defined inside it.
     """
-    if (awaited_from := _awaited_from.get()) is not Origin.HANDLER:
+    if (awaited_from := _awaited_from.get()) is not Caller.HANDLER:
         return awaited_from
     function = definition.call_function
     handler_prefix = f"{function.__module__}.{function.__qualname__}."
@@ -77,35 +77,35 @@ def find_origin(running: JobContext, definition: JobDefinition) -> Origin:
         if frame_path.startswith(handler_prefix):
             break
         if module == Signal.__module__ or _is_orm_method(frame):
-            return Origin.SAVE
+            return Caller.SAVE
         if module == BaseDatabaseWrapper.__module__:
             # Django's connection is running its commit hooks.
-            return _origin_of_hook(frame, running, definition)
-    return Origin.HANDLER
+            return _caller_of_hook(frame, running, definition)
+    return Caller.HANDLER
 
 
-def _origin_of_hook(frame: FrameType, running: JobContext, definition: JobDefinition) -> Origin:
-    """Return the origin of the commit hook that Django is running in ``frame``."""
+def _caller_of_hook(frame: FrameType, running: JobContext, definition: JobDefinition) -> Caller:
+    """Return the caller of the commit hook that Django is running in ``frame``."""
     # Django holds the running hook in a local variable whose name isn't public, so check them all.
     # hook_ids has the hooks that the handler's own code has registered.
     callables = {id(value) for value in frame.f_locals.values() if callable(value)}
     if callables.isdisjoint(rerun_state(running).hook_ids):
-        return Origin.SAVE
-    return Origin.HANDLER if _may_pass_own_enqueue_to_on_commit(definition) else Origin.COMMIT_HOOK
+        return Caller.SAVE
+    return Caller.HANDLER if _may_pass_own_enqueue_to_on_commit(definition) else Caller.COMMIT_HOOK
 
 
 def noting_async_caller(definition: JobDefinition) -> AbstractContextManager[object]:
-    """Note the origin of an awaited call, whose thread can't see the coroutine's stack."""
+    """Note the caller of an awaited call, whose thread can't see the coroutine's stack."""
     # Don't use @contextmanager: it sets an attribute of any exception that passes through, which
     # fails if the exception is a frozen dataclass.
     block = ExitStack()
     if (running := running_job_with_key(definition)) is not None:
-        token = _awaited_from.set(find_origin(running, definition))
+        token = _awaited_from.set(find_caller(running, definition))
         block.callback(_awaited_from.reset, token)
     return block
 
 
-def record_await_origins(call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+def record_await_callers(call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
     """Wrap the call of ``sync_to_async``, through which ``asave()`` may register a hook."""
 
     @wraps(call)
@@ -119,7 +119,7 @@ def record_await_origins(call: Callable[..., Awaitable[Any]]) -> Callable[..., A
     return call_in_thread
 
 
-def record_hook_origins(on_commit: Callable[..., None]) -> Callable[..., None]:
+def record_hook_callers(on_commit: Callable[..., None]) -> Callable[..., None]:
     """Wrap ``on_commit``, because a hook's stack doesn't show which code has registered it.
 
     The hook itself isn't wrapped: libraries look for their own hooks in ``run_on_commit``.
@@ -129,7 +129,7 @@ def record_hook_origins(on_commit: Callable[..., None]) -> Callable[..., None]:
     def register(self: BaseDatabaseWrapper, func: object, *args: Any, **kwargs: Any) -> None:
         if (running := _running_job_if_keyed()) and (definition := registry.peek(running.name)):
             hook_ids = rerun_state(running).hook_ids
-            if find_origin(running, definition) is Origin.SAVE:
+            if find_caller(running, definition) is Caller.SAVE:
                 # Remove the id, in case it belonged to an earlier hook that has since been freed.
                 hook_ids.discard(id(func))
             else:

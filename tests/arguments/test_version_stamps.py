@@ -1,4 +1,4 @@
-"""Values with a guard, as 0.14.4 stores them, are read like those without one."""
+"""Values with a stamp, as 0.14.4 stores them, are read like those without one."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from django.core.management import call_command
 from django.urls import reverse
 
 from django_pgjobs import get_job, schedule
-from django_pgjobs.arguments.guards import unguard_result
+from django_pgjobs.arguments.version_stamps import unstamp_result
 from django_pgjobs.definitions.privacy.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
@@ -24,18 +24,18 @@ pytestmark = pytest.mark.django_db
 PAIR = {"$tuple": [1, 2]}
 
 
-def guard_payload(model, release="0.4"):
-    guard = {"$pgjobs": {"$encrypted": [f"needs django-pgjobs {release}", ""]}}
-    model.objects.update(payload=guard | model.objects.get().payload)
+def stamp_payload(model, release="0.4"):
+    stamp = {"$pgjobs": {"$encrypted": [f"needs django-pgjobs {release}", ""]}}
+    model.objects.update(payload=stamp | model.objects.get().payload)
 
 
-def guard_steps_and_messages():
+def stamp_steps_and_messages():
     for model, column in ((JobStep, "result"), (JobMessage, "payload")):
         rows = model.objects.filter(**{f"{column}__isnull": False})
         assert rows.exists()
         for name, stored in rows.values_list("name", column):
-            guarded = json.dumps({"$encrypted": ["needs django-pgjobs 0.4", stored]})
-            rows.filter(name=name).update(**{column: guarded})
+            stamped = json.dumps({"$encrypted": ["needs django-pgjobs 0.4", stored]})
+            rows.filter(name=name).update(**{column: stamped})
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def keys(request, settings):
     return keys
 
 
-def test_a_new_job_and_its_result_get_no_guard(look):
+def test_a_new_job_and_its_result_get_no_stamp(look):
     look.enqueue((1, 2))
 
     run_jobs()
@@ -71,9 +71,9 @@ def test_a_new_job_and_its_result_get_no_guard(look):
 
 
 @pytest.mark.parametrize("release", ["0.4", "0.9", "0.10"])
-def test_a_guarded_job_keeps_its_key_and_runs(look, seen, keys, release):
+def test_a_stamped_job_keeps_its_key_and_runs(look, seen, keys, release):
     job = look.enqueue((1, 2))
-    guard_payload(ActiveJob, release)
+    stamp_payload(ActiveJob, release)
 
     assert look.enqueue((1, 2)).id == job.id
     run_jobs()
@@ -81,7 +81,7 @@ def test_a_guarded_job_keeps_its_key_and_runs(look, seen, keys, release):
     assert seen == ["{'value': (1, 2)}"]
 
 
-def test_the_hook_of_a_guarded_job_gets_its_arguments(declare, seen):
+def test_the_hook_of_a_stamped_job_gets_its_arguments(declare, seen):
     @declare(name="tests.hook")
     def hook(value):
         seen.append(value)
@@ -91,16 +91,16 @@ def test_the_hook_of_a_guarded_job_gets_its_arguments(declare, seen):
         raise ValueError
 
     fail.enqueue((1, 2))
-    guard_payload(ActiveJob)
+    stamp_payload(ActiveJob)
 
     run_jobs(raise_errors=False)
 
     assert seen == [(1, 2)]
 
 
-def test_a_guard_is_no_argument_to_filters_or_operators(look, admin_client, capsys):
+def test_a_stamp_is_no_argument_to_filters_or_operators(look, admin_client, capsys):
     job = look.enqueue((1, 2))
-    guard_payload(ActiveJob)
+    stamp_payload(ActiveJob)
 
     assert ActiveJob.objects.get(payload={"value": (1, 2)}).pk == job.id
     call_command("pgjobs_show", job.id)
@@ -110,12 +110,12 @@ def test_a_guard_is_no_argument_to_filters_or_operators(look, admin_client, caps
     assert "$pgjobs" not in page
 
 
-def test_a_guarded_schedule_is_unchanged_and_keeps_the_order_of_its_keys(look, seen, keys):
+def test_a_stamped_schedule_is_unchanged_and_keeps_the_order_of_its_keys(look, seen, keys):
     arguments = {"value": (1, 2), "person": {"surname": "Doe", "id": 7}}
     registry._schedules.clear()
     schedule(look, cron="@daily", arguments=arguments)
     synchronize(registry)
-    guard_payload(CronSchedule)
+    stamp_payload(CronSchedule)
 
     assert list_unsynced(registry) == []
     run_schedule(None, CronSchedule.objects.get().pk)
@@ -124,7 +124,7 @@ def test_a_guarded_schedule_is_unchanged_and_keeps_the_order_of_its_keys(look, s
     assert seen == [repr(arguments)]
 
 
-def test_guarded_steps_and_messages_are_replayed_after_a_new_key(declare, keys, settings):
+def test_stamped_steps_and_messages_are_replayed_after_a_new_key(declare, keys, settings):
     @declare(name="tests.flow")
     def flow(context, value):
         made = context.step("make", lambda: value)
@@ -134,8 +134,8 @@ def test_guarded_steps_and_messages_are_replayed_after_a_new_key(declare, keys, 
     run_jobs()
     job.send("go", {3})
     job.send("on", {4: 5})
-    guard_payload(ActiveJob)
-    guard_steps_and_messages()
+    stamp_payload(ActiveJob)
+    stamp_steps_and_messages()
 
     newer = new_key()
     settings.PGJOBS = settings.PGJOBS | {"ENCRYPTION_KEYS": [newer, *keys]}
@@ -146,7 +146,7 @@ def test_guarded_steps_and_messages_are_replayed_after_a_new_key(declare, keys, 
     assert get_job(job.id).result == [(1, 2), {3}, {4: 5}]
 
 
-def test_a_guarded_result_is_read(look, capsys):
+def test_a_stamped_result_is_read(look, capsys):
     job = look.enqueue((1, 2))
     run_jobs()
     CompletedJob.objects.update(result={"$unkept": PAIR})
@@ -156,5 +156,5 @@ def test_a_guarded_result_is_read(look, capsys):
     assert json.loads(capsys.readouterr().out)["result"] == PAIR
 
 
-def test_the_reason_for_a_missing_result_is_not_taken_for_a_guarded_result():
-    assert unguard_result({"$unkept": "too large"}) == {"$unkept": "too large"}
+def test_the_reason_for_a_missing_result_is_not_taken_for_a_stamped_result():
+    assert unstamp_result({"$unkept": "too large"}) == {"$unkept": "too large"}

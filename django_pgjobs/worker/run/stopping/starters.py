@@ -1,6 +1,6 @@
 """Track which attempt has started each subprocess, asyncio task or executor call.
 
-Attempts share a process, so the worker records an ``Origin`` when each of these starts. If it has
+Attempts share a process, so the worker records a ``Starter`` when each of these starts. If it has
 to end an attempt early, as after a timeout, it can then find what belongs to that attempt.
 
 It also *fences* that attempt: any of its code that is still running may no longer run queries or
@@ -43,7 +43,7 @@ current_branch: Final = _branch.get
 
 
 @dataclass(slots=True)
-class Origin:
+class Starter:
     """Where a program, a task or a query was started. Defaults to the caller's task and thread."""
 
     job_id: int
@@ -52,17 +52,17 @@ class Origin:
     thread_id: int = field(default_factory=threading.get_ident)
 
     def is_in(self, job: JobContext) -> bool:
-        """Return whether this origin is in the attempt, and not in a task known to be shared."""
+        """Return whether this starter is in the attempt, and not in a task known to be shared."""
         is_same = (self.job_id, self.fence_token) == (job.id, job._fence_token)
         return is_same and not (self.branch and self.branch.is_shared)
 
     def is_fenced(self, job: JobContext) -> bool:
-        """Return whether ``fence`` applies to what was started at this origin."""
+        """Return whether ``fence`` applies to what was started by this starter."""
         return _is_fenced(job, self.branch)
 
 
-#: The origin of each program, task and executor call that was started in an attempt.
-origins: Final = WeakKeyDictionary[Any, Origin]()
+#: The starter of each program, task and executor call that was started in an attempt.
+starters: Final = WeakKeyDictionary[Any, Starter]()
 
 #: The processes that a ``ProcessPoolExecutor`` has started in an attempt.
 executor_processes: Final = WeakSet[Any]()
@@ -75,19 +75,19 @@ _fenced: Final = WeakValueDictionary[int, JobContext]()
 _fenced_with_tasks: Final = WeakValueDictionary[int, JobContext]()
 
 
-def started_by(job: JobContext, *kinds: type) -> dict[Any, Origin]:
+def started_by(job: JobContext, *kinds: type) -> dict[Any, Starter]:
     """Return the objects of these types that an attempt has started."""
     # keyrefs() is safe while other threads add keys.
-    resources = [resource for key in origins.keyrefs() if isinstance(resource := key(), kinds)]
+    resources = [resource for key in starters.keyrefs() if isinstance(resource := key(), kinds)]
     return {
-        resource: origin
+        resource: starter
         for resource in resources
-        if (origin := origins.get(resource)) and origin.is_in(job)
+        if (starter := starters.get(resource)) and starter.is_in(job)
     }
 
 
 def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
-    """A task factory that notes each task's origin."""
+    """A task factory that notes each task's starter."""
     if (job := running_job(options.get("context"))) is None:
         return asyncio.Task(coro, loop=loop, **options)
     parent = _branch.get()
@@ -98,7 +98,7 @@ def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> a
         options["context"] = copy_context()
         options["context"].run(_branch.set, branch)
     task = asyncio.Task(coro, loop=loop, **options)
-    origins[task] = Origin(job.id, job._fence_token, branch)
+    starters[task] = Starter(job.id, job._fence_token, branch)
     return task
 
 
