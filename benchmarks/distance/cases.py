@@ -77,8 +77,9 @@ def _measure_features(context: Context, case: str) -> None:
                 measure(name, partial(run_calls, name=name, size=size, times=min(times, 5)))
         bursts = sites["new"].call("list_bursts")
         for site in sites.values():
-            # The calls have left jobs that would compete with the bursts.
+            # The calls have left jobs that would compete with a burst, or count as its failures.
             site.observer.execute("DELETE FROM jobs_active")
+            site.observer.execute("DELETE FROM jobs_completed WHERE status <> 'completed'")
             site.start_worker("--maintain")
         for name in select_rows(context, bursts):
             _, size = bursts[name]
