@@ -27,7 +27,7 @@ from ..exceptions import ShardUnavailable
 from ..handler.chunks import ChunkedJob
 from ..handler.context import running_job
 from ..handler.queued_mail import WITHOUT_DIGITS, MailCopy, queued_mail
-from ..handler.steps.journal import calling_step
+from ..handler.steps.enclosing import calling_step
 from ..producer.transactions import has_transaction
 from ..shards import ask_for_many
 from ..store.mail import read_queued_mail

@@ -35,7 +35,7 @@ from ..definitions.pools import ASYNC, THREADS
 from ..definitions.process_hooks import call_hooks
 from ..definitions.registry import Registry
 from ..definitions.retries import longest_backoff
-from ..handler.steps.journal import bind_to_step
+from ..handler.steps.enclosing import bind_to_step
 from ..handler.timeouts import uninterruptible
 from ..maintenance.children import sweep_children
 from ..maintenance.reaper import Reaper

@@ -5,33 +5,22 @@ any other step is added and runs. A *wait*, such as ``sleep``, is stored like a 
 the job instead of calling a function. ``Step.kind`` is "step" for all others. A *branch* is one of
 the concurrent steps or waits of an async handler.
 
-Suppose that the step "charge" raises CardDeclined. That is a *failure* of the step:
-
-- If the handler catches it, and then calls another step or returns, it has *continued past* the
-  failure. The failure is then *recorded* as the step's outcome, and every replay raises it again.
-- If the failure ends the handler instead, the next attempt runs "charge" again.
-
-Any other exception from a step or a wait, such as a suspension or a StepError, *halts* the
-attempt. A replay would not raise it, so the handler must not continue past it: its next step, or
-its return, raises it again. A suspension also replaces any error that follows it.
-
-A failure is *final* if retrying the job is pointless: the step has used its own ``max_attempts``,
-or the failure is recorded. Exceptions are compared by ``id()``, because they may define ``==``.
+The handler may catch the *failure* of a step's function, and continue past it (raised.py). Any
+other exception from a step or a wait, such as a suspension or a StepError, *halts* the attempt. A
+replay would not raise it, so the handler must not continue past it: its next step, or its return,
+raises it again. A suspension also replaces any error that follows it.
 """
 
 from __future__ import annotations
 
-import itertools
 import sys
 import threading
 import time
 from asyncio import CancelledError, current_task
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
@@ -44,25 +33,26 @@ from ...exceptions import JobTimeout, LeaseLost, StepError
 from ...outcomes import (
     ERRORS_AND_OUTCOMES,
     Cancel,
-    Retry,
     Snooze,
     Suspended,
     find_suspension,
     is_error_or_outcome,
     without_group,
 )
-from ...store.steps.step_marks import mark_fatal, mark_replayed
+from ...store.steps.step_marks import mark_replayed
 from ...store.steps.step_rows import PATCH, Step
-from ..errors import error_chain
 from ..output import START, Section
 from ..timeouts import has_timed_out
 from ..uids import epoch_microseconds
 from . import branches
 from .branches import Branch, Branches, Deferred, Rank, current_branch
+from .enclosing import calling_step, enclosing_step, submitting_step
 from .failures import rebuild_with_stand_in
 from .order import check_order
 from .project_writes import has_project_database
+from .raised import Failure, Failures, FailureState, select_causes
 from .records import Records
+from .turns import Turns
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
 
@@ -81,50 +71,6 @@ _TIME_MARGIN: Final = 1.5
 
 #: These halt the attempt even if the handler tries the same step again.
 _ALWAYS_HALTING: Final = (StepError, Suspended)
-
-#: The name of the step whose function is running.
-enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
-
-#: In an executor's thread, the step that submitted the call, or "" for the handler itself.
-submitting_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
-
-
-def calling_step() -> str | None:
-    """Return the name of the step that the caller works for, also in an executor's thread."""
-    return enclosing_step.get() or submitting_step.get() or None
-
-
-def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
-    """Wrap a call for another thread, so that its output belongs to the caller's step."""
-    name = enclosing_step.get() or ""
-
-    def run() -> T:
-        token = submitting_step.set(name)
-        try:
-            return call()
-        finally:
-            submitting_step.reset(token)
-
-    return run
-
-
-class _FailureState(Enum):
-    #: The handler has yet to receive it. Other branches may go first.
-    RAISED = auto()
-    #: The handler has received it, and may still continue past it or end with it.
-    RECEIVED = auto()
-    #: It is the step's outcome, which every replay raises again.
-    RECORDED = auto()
-
-
-@dataclass(slots=True)
-class _Failure:
-    """An exception from a step's function, which this attempt has raised or replayed."""
-
-    step: Step
-    error: BaseException
-    state: _FailureState
-    is_final: bool
 
 
 @dataclass(slots=True)
@@ -198,24 +144,16 @@ class Journal:
         self.refused_step: str | None = None
         self._hooks = hooks
         self._ending = _Ending()
-        # The failures, by the name of their step.
-        self._failures: dict[str, _Failure] = {}
+        self._failures = Failures(self.records)
+        self._turns = Turns(MAX_STEPS)
         # The stored names of the steps that this attempt has entered. Each is entered only once.
         self._used_names: set[str] = set()
-        # The finished steps that the handler has yet to replay, numbered as they finished.
-        self._steps_to_replay: dict[str, int] = {}
-        # The steps that earlier attempts have left without a result or an error, until they end.
-        self._interrupted_steps: set[str] = set()
-        # The waits of an async handler that may be over, and have yet to end or suspend the job.
-        self._undecided_waits: set[str] = set()
         # The steps that were about to run, whether or not their functions were then called.
         self._steps_about_to_run: dict[str, Step] = {}
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
         self._longest_step = timedelta(0)
         self._has_caught_up = context.claims == 1
-        # Numbers the results of an async handler's new steps as they finish.
-        self._new_result_turns = itertools.count()
         # Where output outside of steps goes: the section after the last step whose result or error
         # the handler has received. None drops that output.
         self._section_after_step: Section | None = START
@@ -240,8 +178,8 @@ class Journal:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
                 # new failure: the handler must not react while that step has tries left.
                 ending = self._ending
-                failures = self._failures_with(error)
-                is_new = any(failure.state is not _FailureState.RECORDED for failure in failures)
+                failures = self._failures.with_error(error)
+                is_new = any(failure.state is not FailureState.RECORDED for failure in failures)
                 if is_new and ending.is_suspended_by_step and ending.suspension:
                     raise ending.suspension from None
                 raise
@@ -266,15 +204,15 @@ class Journal:
                 return await function()
             finally:
                 if not isinstance(sys.exception(), Deferred):
-                    self._undecided_waits -= waits
+                    self._turns.undecided_waits -= waits
 
-        self._undecided_waits |= waits
+        self._turns.undecided_waits |= waits
         try:
             while True:
                 with suppress(Deferred):
                     return await self.branches.run(call, rank)
         finally:
-            self._undecided_waits -= waits
+            self._turns.undecided_waits -= waits
 
     async def acall_at_once(self, function: Callable[[], Awaitable[T]]) -> T:
         """Await a call that is neither a step nor a wait."""
@@ -301,12 +239,11 @@ class Journal:
 
     def _note_exception(self, name: str, error: BaseException) -> None:
         """Note that the handler gets a step's failure, or an exception that halts it."""
-        failures = self._failures_with(error)
+        failures = self._failures.with_error(error)
         for failure in failures:
-            if failure.state is _FailureState.RAISED:
-                failure.state = _FailureState.RECEIVED
-            self._steps_to_replay.pop(failure.step.name, None)
-            self._interrupted_steps.discard(failure.step.name)
+            if failure.state is FailureState.RAISED:
+                failure.state = FailureState.RECEIVED
+            self._turns.note_delivered(failure.step.name)
             # Direct further output to the section after this step.
             self._section_after_step = Section(failure.step.position)
             self.failed_positions.add(failure.step.position)
@@ -322,8 +259,7 @@ class Journal:
     def _note_result(self, name: str) -> None:
         """Note that the handler is about to get the result of a step or a wait."""
         stored_name = self._stored_name(name)
-        self._steps_to_replay.pop(stored_name, None)
-        self._interrupted_steps.discard(stored_name)
+        self._turns.note_delivered(stored_name)
         # Direct further output to the section after this step. A step that middleware has repeated
         # is stored under its first name, without "#2".
         if step := self.records.steps.get(stored_name) or self.records.steps.get(name):
@@ -332,16 +268,9 @@ class Journal:
     def _rank(self, name: str, error: object) -> Rank:
         """Return the rank that decides when an async handler gets a call's result or ``error``."""
         if error is None:
-            stored_name = self._stored_name(name)
-            if (index := self._steps_to_replay.get(stored_name)) is not None:
-                return Rank(branches.STORED_RESULT, turn=index)
-            turn = next(self._new_result_turns)
-            if stored_name in self._interrupted_steps:
-                # It has not waited for the stored results, but comes after them, as in a replay.
-                return Rank(branches.STORED_RESULT, turn=MAX_STEPS + turn)
-            return Rank(branches.NEW_RESULT, turn=turn)
-        if failures := self._failures_with(error):
-            is_recorded = failures[0].state is _FailureState.RECORDED
+            return self._turns.rank_result(self._stored_name(name))
+        if failures := self._failures.with_error(error):
+            is_recorded = failures[0].state is FailureState.RECORDED
             category = branches.STORED_FAILURE if is_recorded else branches.NEW_ERROR
             return Rank(category, position=failures[0].step.position)
         if isinstance(error, Deferred):
@@ -357,12 +286,11 @@ class Journal:
         """
         self._lift_halt_for_retry(name)
         self._check_call(name)
-        if not self.records.is_loaded:
-            self._load_for_replay()
+        self._load_for_replay()
         # By calling a step, the handler has continued past the failures that it has received.
         # But while a step is left to run again, no other branch decides the handler's path.
         if not self.stopped_steps:
-            self._record_failures(self._unrecorded_failures())
+            self._failures.record(self._failures.received())
         step = self._find(self._stored_name(name), kind, awaited_id)
         # A step with this mark may have left work undone, so it runs again.
         if step.stopped_early:
@@ -381,8 +309,7 @@ class Journal:
     def enter_patch(self, name: str) -> Step:
         """Return the stored patch with this name, or a new one."""
         self._check_call(name)
-        if not self.records.is_loaded:
-            self._load_for_replay()
+        self._load_for_replay()
         return self._find(f"patched({name})", PATCH, None)
 
     def _lift_halt_for_retry(self, name: str) -> None:
@@ -414,21 +341,12 @@ class Journal:
             )
 
     def _load_for_replay(self) -> None:
-        """Read the stored steps, and note which of them have yet to be replayed."""
+        """Read the stored steps once, and note which of them have yet to be replayed."""
+        if self.records.is_loaded:
+            return
         self.records.load()
-        steps = [
-            step
-            for step in self.records.steps.values()
-            if step.kind != PATCH and step.name not in self._used_names
-        ]
-        finished = [step for step in steps if step.result and not step.stopped_early]
-        self._steps_to_replay = {step.name: index for index, step in enumerate(finished)}
-        self._interrupted_steps = {
-            step.name for step in steps if step.is_unfinished and step.error is None
-        }
-        self._undecided_waits |= {
-            step.name for step in steps if step.kind != "step" and step.result is None
-        }
+        steps = [step for step in self.records.steps.values() if step.kind != PATCH]
+        self._turns.load([step for step in steps if step.name not in self._used_names])
 
     def _stored_name(self, base_name: str) -> str:
         """Return a step's name in the journal, which is normally the one that the handler gave.
@@ -437,7 +355,7 @@ class Journal:
         """
         name = base_name
         count = 1
-        while name in self._used_names and name in self._failures:
+        while name in self._used_names and name in self._failures.by_name:
             count += 1
             name = f"{base_name}#{count}"
         return name
@@ -476,7 +394,7 @@ class Journal:
     def _check_may_begin(self, step: Step) -> None:
         """Raise or suspend if a step without a result must not begin now."""
         context = self.context
-        self._defer_start(step)
+        self._turns.defer_start(step)
         # The next attempt won't reach a step that responds to a cancellation or a timeout.
         if not (context._has_seen_stop or self.has_timed_out()):
             self._stop_if_behind(step)
@@ -496,26 +414,10 @@ class Journal:
         if step.kind == "step":
             self._suspend_if_unready(step)
 
-    def _defer_start(self, step: Step) -> None:
-        """In an async handler, let stored outcomes go first, and before a step also the waits."""
-        branch = current_branch.get()
-        # An interrupted step doesn't wait, because another outcome might end its branch.
-        if branch is None or step.name in self._interrupted_steps:
-            return
-        is_step = step.kind == "step"
-        is_behind = self._steps_to_replay or self._interrupted_steps
-        if not branch.may_defer_start:
-            if is_step:
-                # The handler has passed these by, so later steps need not wait for them.
-                self._undecided_waits.clear()
-        elif is_behind or (is_step and self._undecided_waits):
-            branch.may_defer_start = False
-            raise Deferred(Rank(branches.DEFERRED_STEP if is_step else branches.DEFERRED_WAIT))
-
     def defer_end(self, wait: Step, read_event_time: Callable[[], datetime | None]) -> None:
         """Before a wait that is over is recorded, let those with earlier events go first."""
         branch = current_branch.get()
-        if branch and branch.may_defer_end and self._undecided_waits - {wait.name}:
+        if branch and branch.may_defer_end and self._turns.undecided_waits - {wait.name}:
             branch.may_defer_start = False
             branch.may_defer_end = False
             # The call will enter the wait again, which is stored by now.
@@ -703,18 +605,17 @@ class Journal:
         if self.branches is not None:
             self.branches.abort()
 
-    # Raise the failures of steps, and record them.
+    # Raise the failures of steps.
 
     def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
         """Raise the failure of a step, which the handler may catch and continue past."""
-        state = _FailureState.RECORDED if step.result == FAILED else _FailureState.RAISED
-        self._failures[step.name] = _Failure(step, error, state, is_final)
+        self._failures.add(step, error, is_final=is_final)
         raise error
 
     def _raise_stored_failure(self, step: Step) -> None:
         """Raise a step's recorded failure, or one that the last attempt's handler never got."""
         stored_error = self.records.decrypt(step.name, step.error or "{}")
-        # _save_unreceived_failures() sets "is_held".
+        # Failures.save_unreceived() sets "is_held".
         if step.result == FAILED or stored_error.get("is_held"):
             error, substitute_class = rebuild_with_stand_in(stored_error)
             # If the error's class isn't loaded, a base class is raised. Tell operators which.
@@ -724,28 +625,12 @@ class Journal:
 
     def last_failure(self) -> BaseException | None:
         """Return the latest failure that the handler has received and not continued past."""
-        failures = self._unrecorded_failures()
+        failures = self._failures.received()
         return failures[-1].error if failures else None
 
     def forget_failures(self) -> None:
         """Drop the failures instead of storing them, as a crash would."""
-        self._failures.clear()
-
-    def _failures_with(self, error: object) -> list[_Failure]:
-        """Return the failures whose exception is this very object."""
-        return [failure for failure in list(self._failures.values()) if failure.error is error]
-
-    def _unrecorded_failures(self) -> list[_Failure]:
-        """Return the failures that the handler has received, and a replay wouldn't raise yet."""
-        failures = list(self._failures.values())
-        return [failure for failure in failures if failure.state is _FailureState.RECEIVED]
-
-    def _record_failures(self, failures: list[_Failure]) -> None:
-        """Store failures so that every replay raises them again."""
-        for failure in failures:
-            self.records.save_failure(replace(failure.step, result=FAILED), failure.error)
-            failure.state = _FailureState.RECORDED
-            failure.is_final = True
+        self._failures.by_name.clear()
 
     # End the attempt.
 
@@ -762,7 +647,7 @@ class Journal:
         if self.branches is not None:
             await self.branches.close()
         # Use a thread only if there may be something to write.
-        if self._failures or self._postponed_steps(error):
+        if self._failures.by_name or self._postponed_steps(error):
             await sync_to_async(self._settle)(error, suspension)
         else:
             self._settle(error, suspension)
@@ -781,17 +666,9 @@ class Journal:
             return None
         # A step's failure reaches the handler before the waits of other branches, so it stands,
         # unless another step has suspended the job.
-        if self._comes_from_step(error) and not self._ending.is_suspended_by_step:
+        if self._failures.have_caused(error) and not self._ending.is_suspended_by_step:
             return None
         return find_suspension(self._ending.halt)
-
-    def _comes_from_step(self, error: BaseException) -> bool:
-        """Return whether the handler's ``error`` is a step's failure, or was caused by one."""
-        cause_ids = _ids_in_chain(error)
-        if any(id(failure.error) in cause_ids for failure in self._unrecorded_failures()):
-            return True
-        # A recorded failure counts only as the error itself, or as its direct cause.
-        return bool(self._failures_with(error) or self._failures_with(error.__cause__))
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
         """Store the attempt's failures and open steps, and raise what replaces ``error``.
@@ -801,27 +678,26 @@ class Journal:
         # From here on, ``error`` is what really ends the attempt. An exception group may hold a
         # suspension, for example.
         error = suspension or find_suspension(error) or error
-        failures = self._unrecorded_failures()
+        failures = self._failures.received()
         if self._ending.suspension and isinstance(error, Suspended | None):
             # The next attempt raises the failures that the handler hasn't received yet.
-            self._save_unreceived_failures()
-        cause_ids = _ids_in_chain(error)
+            self._failures.save_unreceived()
+        causes = select_causes(failures, error)
         is_interrupted = self._was_interrupted(error)
-        has_ended_with_failure = any(id(failure.error) in cause_ids for failure in failures)
-        if is_interrupted or has_ended_with_failure:
+        if is_interrupted or causes:
             # The handler has not continued past these failures, so their steps run again.
             self._save_for_display(failures, error)
         else:
-            self._record_failures(failures)
+            self._failures.record(failures)
             self._resume_at_once_if_partial()
-        if self._is_final_failure(error, cause_ids, failures, is_interrupted=is_interrupted):
+        if self._failures.is_final(error, causes, is_interrupted=is_interrupted):
             # This tells the worker not to retry the job.
             self.context._final_error = error
         # Store the steps that didn't get to run, so that we can tell if a replay misses them.
         with suppress(Error, LeaseLost):
             for step in self._postponed_steps(error):
                 self.records.open(step)
-        self._mark_fatal_failures(error, cause_ids)
+        self._failures.mark_fatal(error)
         # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
         # has returned although the attempt was halted, raise that too.
         if replacement := self.context._step_error or suspension:
@@ -843,15 +719,7 @@ class Journal:
         # halts the attempt.
         return not isinstance(self._ending.halt, Suspended | None)
 
-    def _save_unreceived_failures(self) -> None:
-        """Store the failures that the handler hasn't received, for the next attempt to raise."""
-        for failure in self._failures.values():
-            if failure.state is _FailureState.RAISED:
-                self.records.save_failure(
-                    failure.step, failure.error, is_held=True, is_final=failure.is_final
-                )
-
-    def _save_for_display(self, failures: list[_Failure], error: BaseException | None) -> None:
+    def _save_for_display(self, failures: list[Failure], error: BaseException | None) -> None:
         """Store the errors for operators to see. A replay runs these steps again."""
         # These writes only show which step failed, so their errors must not replace the step's.
         with suppress(Error, LeaseLost):
@@ -860,7 +728,7 @@ class Journal:
                 self.records.save_failure(replace(step, retries=0), failure.error)
                 # Middleware may call the handler again.
                 self._used_names.discard(failure.step.name)
-                failure.state = _FailureState.RAISED
+                failure.state = FailureState.RAISED
 
     def _resume_at_once_if_partial(self) -> None:
         """Resume a suspended job at once if a part of a recorded exception couldn't be stored.
@@ -876,43 +744,6 @@ class Journal:
             and not ending.is_suspended_by_step
         ):
             ending.suspension.delay = timedelta(0)
-
-    def _is_final_failure(
-        self,
-        error: BaseException | None,
-        cause_ids: set[int],
-        unrecorded: list[_Failure],
-        *,
-        is_interrupted: bool,
-    ) -> bool:
-        """Return whether the handler's ``error`` is a final failure, or wraps one.
-
-        Args:
-            cause_ids: The result of ``_ids_in_chain(error)``.
-            unrecorded: The failures that weren't recorded yet when the handler ended.
-            is_interrupted: The handler was stopped before it could react to them.
-        """
-        raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
-        raised_ids = set(map(id, raised))
-        if error is not None and not (is_interrupted or isinstance(error, Retry)):
-            # The handler may have wrapped a failure in an error of its own.
-            unrecorded_ids = {id(failure.error) for failure in unrecorded}
-            raised_ids.add(id(error.__cause__))
-            raised_ids |= cause_ids & unrecorded_ids
-        return any(
-            failure.is_final and id(failure.error) in raised_ids
-            for failure in self._failures.values()
-        )
-
-    def _mark_fatal_failures(self, error: BaseException | None, cause_ids: set[int]) -> None:
-        """Show operators which recorded failures have led to the handler's ``error``."""
-        names = [
-            failure.step.name
-            for failure in self._failures.values()
-            if failure.state is _FailureState.RECORDED and id(failure.error) in cause_ids
-        ]
-        if names and is_error_or_outcome(error) and not isinstance(error, Snooze):
-            self.records.mark(mark_fatal, names)
 
     def _postponed_steps(self, error: BaseException | None) -> list[Step]:
         """Return the steps that the attempt leaves for the next one, and has not stored."""
@@ -946,8 +777,3 @@ def _refuse_event_loop(name: str) -> None:
 @async_unsafe
 def _check_thread() -> None:
     """Do nothing: the decorator has Django's rule."""
-
-
-def _ids_in_chain(error: BaseException | None) -> set[int]:
-    """Return the ``id()`` of an exception, and those of the exceptions that led to it."""
-    return set() if error is None else set(map(id, error_chain(error)))

@@ -28,7 +28,7 @@ from ....adapters.cpython import allow_tracing
 from ....conf import get_settings
 from ....handler.context import JobContext, running_job
 from ....handler.steps.branches import call_wrapper
-from ....handler.steps.journal import bind_to_step
+from ....handler.steps.enclosing import bind_to_step
 from ....handler.timeouts import has_timed_out, monotonic, uninterruptible
 from ...frames import Frame, frames_of_thread
 from ...watchdog import VitalThread, run_in_thread
