@@ -46,9 +46,12 @@ def test_the_previous_grant_script_and_doctor_accept_todays_schema(upgraded, rol
 
     # Today's migration replaces these functions in place, which its doctor reports.
     replaced = ["enqueue_hook", "pgjobs_after_end", "pgjobs_enqueue"]
-    assert sorted(finding["text"] for finding in findings(upgraded, previous)) == [
-        f"The function {name} differs from the migrations." for name in replaced
-    ]
+    # And it drops a trigger.
+    assert {finding["text"] for finding in findings(upgraded, previous)} == {
+        *(f"The function {name} differs from the migrations." for name in replaced),
+        "The function pgjobs_declaration_replaced is missing.",
+        "The trigger pgjobs_declarations_replaced is missing.",
+    }
 
 
 @pytest.mark.parametrize("is_rolled_back", [False, True])

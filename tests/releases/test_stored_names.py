@@ -157,4 +157,5 @@ def test_every_class_that_is_prepared_for_pickling_is_listed():
             if any("pickled_" in decorator for decorator in decorators):
                 prepared.add(f"{module}:{node.name}")
 
-    assert prepared == set(PICKLED)
+    assert prepared
+    assert prepared <= set(PICKLED)

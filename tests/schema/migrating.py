@@ -67,6 +67,14 @@ def migrate_unsquashed(alias, name):
     executor.migrate([("django_pgjobs", name)])
 
 
+#: Unused, and not in ``schema/``. The previous release's script of grants names them.
+RETIRED = ("FUNCTION public.end_of_job(", "FUNCTION public.time_ago(")
+
+
+def without_retired(catalog):
+    return {line for line in catalog if not any(name in line for name in RETIRED)}
+
+
 def read_catalog(address, scripts=()):
     """Return a line for each property of the objects in a database, after some scripts."""
     with psycopg.connect(address) as connection:

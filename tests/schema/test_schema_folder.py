@@ -11,7 +11,7 @@ from django.db.migrations.state import ProjectState
 from django_pgjobs.migrations._sql import FOLDER
 from django_pgjobs.store.ddl import list_scripts
 from tests.fixtures.database import database
-from tests.schema.migrating import SQUASHED, read_catalog
+from tests.schema.migrating import SQUASHED, read_catalog, without_retired
 
 ONE_BY_ONE = sorted(FOLDER.glob("*.up.sql"))
 AT_ONCE = [
@@ -29,7 +29,7 @@ def test_the_folder_has_the_catalog_of_a_migrated_database(conninfo):
     for paths in (ONE_BY_ONE, AT_ONCE):
         with database(conninfo, "migrated", empty=True) as url:
             migrated = read_catalog(url, [path.read_bytes() for path in paths])
-        assert migrated == described, "Write a migration, and run make schema."
+        assert without_retired(migrated) == described, "Write a migration, and run make schema."
 
 
 @pytest.mark.slow

@@ -18,6 +18,7 @@ from tests.schema.migrating import (
     migrate,
     migrate_unsquashed,
     read_catalog,
+    without_retired,
 )
 
 __all__ = ["alias"]
@@ -51,7 +52,7 @@ def test_a_new_database_takes_one_step_and_has_only_todays_functions(described, 
     migrate(alias)
 
     assert migration.name == SQUASHED
-    assert read_catalog(address_of(alias)) == described
+    assert without_retired(read_catalog(address_of(alias))) == described
 
 
 @pytest.mark.slow
