@@ -22,6 +22,7 @@ from tests.docs.blocks import DOCS
 
 ROOT = DOCS.parent
 PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts)
+OLDER = DOCS / "reference/older-releases.md"
 SETTINGS = {field.name.upper() for field in dataclasses.fields(PgJobsSettings)}
 OPTIONS = {
     "job": {name for form in get_overloads(job) for name in inspect.signature(form).parameters},
@@ -125,7 +126,9 @@ def unknown_names(text):
 
 
 @pytest.mark.parametrize(
-    "page", [*PAGES, ROOT / "README.md"], ids=lambda page: str(page.relative_to(ROOT))
+    "page",
+    [*(page for page in PAGES if page != OLDER), ROOT / "README.md", ROOT / "CHANGELOG.md"],
+    ids=lambda page: str(page.relative_to(ROOT)),
 )
 def test_a_page_names_only_what_exists(page):
     # The tasks of django.tasks have a using() of their own.
@@ -134,9 +137,9 @@ def test_a_page_names_only_what_exists(page):
     assert unknown_names(page.read_text(encoding="utf-8")) - allowed == set()
 
 
-def test_the_changelog_names_only_what_exists_or_is_listed_as_removed():
-    text = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
-    sections = re.findall(r"^### Removed .*?(?=^#)", text, re.M | re.S)
+def test_the_older_upgrade_steps_name_only_what_exists_or_is_listed_as_removed():
+    text = OLDER.read_text(encoding="utf-8")
+    sections = re.findall(r"^## Removed .*?(?=^#|\Z)", text, re.M | re.S)
     first_cells = re.findall(r"^\|([^|]*)", "".join(sections), re.M)
     removed = set(re.findall(r"`(\w+)", "".join(first_cells)))
 

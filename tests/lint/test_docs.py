@@ -245,9 +245,10 @@ def test_the_docs_and_the_example_import_only_public_names():
 
 
 def test_the_docs_name_no_internal_module():
-    layers = "arguments|cron|definitions|handler|producer|store|utils"
+    layers = "arguments|cron|definitions|handler|parsing|producer|store|utils"
     internal = re.compile(rf"django_pgjobs\.(?:{layers})\b[\w.]*")
-    pages = [*PAGES, README]
+    # The steps for older releases name the imports to replace.
+    pages = [page for page in (*PAGES, README) if page.stem != "older-releases"]
 
     assert [name for page in pages for name in internal.findall(page.read_text("utf-8"))] == []
 
