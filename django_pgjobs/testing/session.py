@@ -105,6 +105,11 @@ class _DjangoConnectionProxy:
         self.info = connection.info
         self.transaction = connection.transaction
 
+    @property
+    def autocommit(self) -> bool:
+        """False while the test has a transaction open."""
+        return self._connection.autocommit
+
     def cursor(self) -> psycopg.Cursor[Any]:
         """Return a cursor."""
         connection = self._connection

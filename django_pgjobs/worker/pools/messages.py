@@ -143,8 +143,8 @@ def _encode(value: Any) -> dict[str, Any]:
         return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
     values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if isinstance(value, ClaimedJob):
-        # The child doesn't need these, because only the worker refunds rate limits.
-        del values["payments"]
+        # The child doesn't need these, because only the worker admits jobs and refunds permits.
+        del values["handed"], values["payments"]
     return {"$": type(value).__name__, **values}
 
 
