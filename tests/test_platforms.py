@@ -16,7 +16,7 @@ PROGRAM = """
 # These choose by platform, so they have to see the real one.
 import asyncio, concurrent.futures.process, concurrent.futures.thread, multiprocessing.connection
 import os, random, signal, socket, subprocess, sys, uuid
-import django.core.management, django.test.runner, psycopg
+import django.core.management, django.test.runner, psutil, psycopg
 
 # Windows has socket pairs too, which event loops need.
 socket.socketpair = lambda make=socket.socketpair, family=socket.AF_UNIX: make(family)

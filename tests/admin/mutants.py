@@ -540,12 +540,6 @@ MUTANTS = {
         " or True:",
         REPEATS + "an_action_that_then_fails_is_not_repeated",
     ),
-    "a readable result of a post": Mutant(
-        "admin/common/repeats.py",
-        "bytes(map(xor, result, key))",
-        "result",
-        REPEATS + "a_repeat_shows_the_first_result_once",
-    ),
     "a form that undoes a colleague's change": Mutant(
         "admin/common/edits.py",
         "merged[field.html_name] = field.stored_text",

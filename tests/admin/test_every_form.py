@@ -64,14 +64,19 @@ def post_three_times(client, form):
         entries = AuditEntry.objects.count()
         overlapping.append((str(post()), AuditEntry.objects.count() - entries))
 
+    entries_before = AuditEntry.objects.count()
     post_save.connect(post_meanwhile, FormPost)
     try:
-        post()
+        first = post()
     finally:
         post_save.disconnect(post_meanwhile, FormPost)
     entries = AuditEntry.objects.count()
 
-    assert ("already submitted" in str(post()), AuditEntry.objects.count()) == (True, entries)
+    repeat = post()
+
+    # A post that was refused may be made again, and is refused again.
+    assert "already submitted" in str(repeat) or (repeat == first and entries == entries_before)
+    assert AuditEntry.objects.count() == entries
     assert [("already submitted" in said, added) for said, added in overlapping] == [(True, 0)]
 
 

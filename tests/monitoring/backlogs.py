@@ -127,6 +127,8 @@ def cancelled_by(gate, **fields):
     return factories.cancelled_job(
         error_class="django_pgjobs.exceptions.DependencyNotMet",
         error_message=f"Not run, because {gate} did not succeed.",
+        end_reason="parent_failed",
+        cause_id=int(gate.split()[1]),
         **fields,
     )
 

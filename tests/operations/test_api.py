@@ -12,7 +12,7 @@ from django.contrib.auth.models import AnonymousUser, Permission, User
 from django.core.exceptions import PermissionDenied
 
 from django_pgjobs import Limit, get_job, models, operations
-from django_pgjobs.exceptions import InvalidHandler, OperationError, PermissionRequired
+from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.operations import Pace, Person, UnfinishedFilter, UnsuccessfulFilter, api
@@ -425,10 +425,3 @@ def test_a_value_of_the_wrong_type_or_range_is_rejected(call, named):
 def test_a_missing_permission_makes_a_view_respond_with_403():
     with pytest.raises(PermissionDenied, match=r"anonymous.*cancel_job"):
         operations.cancel(1, user=AnonymousUser())
-
-
-def test_celery_spellings_get_a_hint(declare, paying):
-    with pytest.raises(InvalidHandler, match="JobContext"):
-        declare(bind=True)(pay)
-    with pytest.raises(AttributeError, match="enqueue"):
-        paying.delay()

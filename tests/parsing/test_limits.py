@@ -40,7 +40,7 @@ from tests import factories
 from tests.app.jobs import echo, noop
 from tests.worker.turns import Turns, registry_of
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "limits.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "limits.md"
 HUGE = "x" * 100_000
 
 

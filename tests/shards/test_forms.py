@@ -17,9 +17,13 @@ pytestmark = [pytest.mark.usefixtures("shards"), pytest.mark.slow]
 def test_a_job_for_another_shard_is_enqueued_once(admin_client):
     form = open_form(admin_client, f"{url('activejob', 'enqueue')}?job=tests.noop&shard=home")
 
-    first = result_of(admin_client, form.post(admin_client, tenant=ABROAD))
+    result_of(admin_client, form.post(admin_client, tenant=ABROAD))
+    _, location, said = result_of(admin_client, form.post(admin_client, tenant=ABROAD))
 
-    assert result_of(admin_client, form.post(admin_client, tenant=ABROAD)) == first
+    assert "already submitted" in str(said)
+    page = admin_client.get(location, follow=True)
+    assert f"/{ActiveJob.objects.using('eu').get().pk}/" in page.request["PATH_INFO"]
+    assert page.status_code == 200
     assert ActiveJob.objects.using("eu").count() == 1
 
 

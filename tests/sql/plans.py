@@ -140,6 +140,7 @@ def arguments(connection: psycopg.Connection, file: Statement) -> dict[str, obje
         "id": 100,
         "until_id": 2**40,
         "status": "dead" if "unsuccessful" in file.name else "pending",
+        "claims": 1,
         "generation": 1,
         "from_generation": 1,
         "floor": 1,

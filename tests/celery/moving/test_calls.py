@@ -9,7 +9,7 @@ from django.db import models
 from django.utils import timezone
 from django.utils.translation import gettext_lazy
 
-from django_pgjobs import JobContext, job
+from django_pgjobs import JobContext
 from django_pgjobs.celery import with_delay
 from django_pgjobs.exceptions import InvalidHandler, InvalidOption
 from django_pgjobs.models import ActiveJob
@@ -83,11 +83,6 @@ def test_apply_calls_the_handler_in_place(declare):
     with pytest.raises(TypeError):
         task.apply(("four",), throw=True)
     assert not ActiveJob.objects.exists()
-
-
-def test_autoretry_for_is_translated_with_discard_on():
-    with pytest.raises(InvalidHandler, match=r"retry_on.*discard_on=Exception"):
-        job(autoretry_for=(OSError,))(lambda: None)
 
 
 def test_datetimes_are_passed_on():

@@ -55,14 +55,14 @@ def count_children():
 
 
 def fail_the_record_once(monkeypatch, error):
-    errors, begin_record = [error], records.begin_record
+    errors, run_as_record = [error], records.run_as_record
 
-    def begin(connection):
+    def record(*arguments):
         if errors:
             raise errors.pop()
-        begin_record(connection)
+        return run_as_record(*arguments)
 
-    monkeypatch.setattr(records, "begin_record", begin)
+    monkeypatch.setattr(records, "run_as_record", record)
 
 
 @pytest.mark.parametrize("level", ["read committed", "serializable"])

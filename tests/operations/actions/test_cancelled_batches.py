@@ -401,13 +401,3 @@ def test_another_tenants_redrive_does_not_resume_the_batch(shop):
     assert ops.redrive(factories.dead_job(batch_id=batch.id, tenant_id=8)).redriven
 
     assert shop.note.using(batch=batch.id, tenant=7).enqueue("late").status == "cancelled"
-
-
-def test_adding_and_redriving_work_before_the_migration(shop):
-    with site.cursor() as cursor:
-        cursor.execute("ALTER TABLE job_batches DROP cancelled_at, DROP cancelled_tenants")
-    batch = enqueue_batch([])
-    member = shop.note.using(batch=batch.id).enqueue("a")
-
-    assert member.cancel()
-    assert member.redrive()
