@@ -315,13 +315,13 @@ class TestResult:
 
     def test_cancelled_before_it_ran(self):
         result = tasks.echo.enqueue()
-        cancel_jobs(connection, [parse_id(result)], reason="by somebody")
+        cancel_jobs(connection, [parse_id(result)], reason="by an operator")
 
         result.refresh()
 
         assert (result.status, result.attempts) == (TaskResultStatus.FAILED, 0)
         assert [error.exception_class for error in result.errors] == [Cancel]
-        assert "somebody" in result.errors[0].traceback
+        assert "by an operator" in result.errors[0].traceback
 
     def test_erased(self):
         result = tasks.echo.enqueue("jane@example.com")

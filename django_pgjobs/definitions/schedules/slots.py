@@ -1,7 +1,7 @@
 """Build the job for a scheduled time (a "slot"), and read that time back from the job's meta.
 
 A ``Firing`` is the job that a schedule is about to enqueue. The handler sees its scheduled time as
-``context.slot``, a ``ScheduledSlot``. That object also carries an *facts*: what it knows from its
+``context.slot``, a ``ScheduledSlot``. That object also carries *facts*: what it knows from its
 job besides its public fields, such as the time zone.
 """
 
