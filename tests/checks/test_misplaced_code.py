@@ -16,15 +16,20 @@ from django_pgjobs import job
 from django_pgjobs.celery import with_delay
 
 def bare(function):
-    @functools.wraps(function)
     def wrapper():
         return function()
     return wrapper
 
 class Locked:
     def __init__(self, function):
-        functools.update_wrapper(self, function)
+        self.function = function
     def __call__(self): ...
+
+def unbound(function):
+    def wrapper():
+        return never
+    return wrapper
+    never = None
 """
 
 
@@ -41,6 +46,7 @@ def reported(check_id):
         ("@functools.cache\n@job\ndef bill(): ...", 1),
         ("@job\n@transaction.atomic\ndef bill(): ...", 0),
         ("@job\n@bare\ndef bill(): ...", 0),
+        ("@unbound\n@job\ndef bill(): ...", 0),
         ("@with_delay\n@job\ndef bill(): ...", 0),
         ("def bill(): ...\nbill.later = job(bill)", 0),
         ("def bill(): ...\nlater = job(transaction.atomic(bill))", 0),

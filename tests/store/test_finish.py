@@ -307,14 +307,17 @@ class TestRenewLeases:
         assert job.lease_expires == before
         assert (renewal.is_owned, renewal.cancel_requested) == (True, True)
 
-    @pytest.mark.parametrize("finish", [end, lambda connection, job: reap(connection)])
-    def test_the_progress_of_an_attempt_ends_with_it(self, finish):
+    @pytest.mark.parametrize(
+        ("finish", "status"),
+        [(end, JobStatus.FAILED), (lambda connection, job: reap(connection), JobStatus.PENDING)],
+    )
+    def test_the_progress_of_an_attempt_ends_with_it(self, finish, status):
         job = factories.running_job(lease_expired_by=MINUTE, progress={"current": 3})
 
         finish(connection, job)
 
         job.refresh_from_db()
-        assert (job.fence_token, job.progress) == (None, None)
+        assert (job.status, job.progress) == (status, None)
 
     def test_a_locked_row_is_not_waited_for_and_not_called_lost(self, connect):
         job = factories.running_job(lease_expires_in=MINUTE)

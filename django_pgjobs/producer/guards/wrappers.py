@@ -1,15 +1,17 @@
-"""Detect a decorator above ``@job``, which workers skip: they call the undecorated function.
-
-A decorator that doesn't use ``functools.wraps`` goes unnoticed, but leaves nothing to enqueue.
-"""
+"""Detect a decorator above ``@job``, which workers skip: they call the undecorated function."""
 
 from __future__ import annotations
 
 import sys
-from inspect import getattr_static, unwrap
-from typing import Any
+from collections.abc import Iterator
+from contextlib import suppress
+from inspect import getattr_static
+from types import FunctionType
+from typing import Any, Final
 
 from ...definitions.definition import JobDefinition
+
+_MAX_DECORATORS: Final = 5
 
 
 def is_wrapped(definition: JobDefinition) -> bool:
@@ -23,9 +25,25 @@ def is_wrapped(definition: JobDefinition) -> bool:
     if type(named_object) is staticmethod:
         named_object = named_object.__func__
 
-    def is_job(value: object) -> bool:
-        # Not isinstance(), because a proxy poses as the job.
-        return issubclass(type(value), JobRequest)
+    # Not isinstance(), because a proxy poses as the job.
+    return any(
+        issubclass(type(value), JobRequest) and value.definition is definition
+        for value in _wrapped_by(named_object, _MAX_DECORATORS)
+    )
 
-    innermost = unwrap(named_object, stop=is_job)
-    return innermost is not named_object and getattr(innermost, "definition", None) is definition
+
+def _wrapped_by(wrapper: Any, depth: int) -> Iterator[Any]:
+    """Yield what a stack of decorators may call, even of those without ``functools.wraps``."""
+    if not depth or not callable(wrapper):
+        return
+    values = [getattr(wrapper, "__wrapped__", None)]
+    if type(wrapper) is FunctionType:
+        # Not its globals or attributes, through which a plain function can reach the job too.
+        for cell in wrapper.__closure__ or ():
+            with suppress(ValueError):  # The variable has no value yet.
+                values.append(cell.cell_contents)
+    else:
+        values += getattr(wrapper, "__dict__", {}).values()
+    for value in values:
+        yield value
+        yield from _wrapped_by(value, depth - 1)

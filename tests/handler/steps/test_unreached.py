@@ -326,7 +326,7 @@ class TestCorrectPrograms:
         job = poll.enqueue()
         run_to_end()
 
-        assert job.status == "completed"
+        assert (job.status, unreached()) == ("completed", [])
 
     def test_a_fallback_that_a_timeout_has_prevented(self, declare):
         def call(context):
