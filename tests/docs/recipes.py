@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 
-import django
 import psycopg
 from django.core.management import call_command
 
@@ -40,9 +39,8 @@ class RecipeReader(TutorialReader):
         call_command("startproject", "bookshop", str(self.directory))
         self.write("orders/__init__.py", "")
         self.write("orders/genres.py", GENRES)
-        other_version = "EMAIL_BACKEND =" if django.VERSION >= (6, 1) else "MAILERS ="
         for block in [*blocks_of(TUTORIAL), *blocks_of(RECIPES)]:
-            if "." in block.caption and other_version not in block.code:
+            if "." in block.caption:
                 self.follow(block)
         return [block.code for block in blocks_of(RECIPES) if "." not in block.caption]
 

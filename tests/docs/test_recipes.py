@@ -6,11 +6,7 @@ import json
 
 import pytest
 
-from tests.monitoring.alerts.conftest import smtp
-
 from .recipes import RecipeReader
-
-__all__ = ["smtp"]
 
 pytestmark = pytest.mark.slow
 
@@ -44,20 +40,17 @@ send_receipt.using(max_attempts=1).enqueue(order_id=7)
 """
 
 
-def test_the_recipes_do_what_they_say(tmp_path, smtp):
+def test_the_recipes_do_what_they_say(tmp_path):
     reader = RecipeReader(tmp_path)
-    reader.environment |= {"EMAIL_HOST": "127.0.0.1", "EMAIL_PORT": str(smtp.port)}
 
     with reader.running:
-        mail, backfill, migrate, statuses, show, debug, redrive = reader.make_project()
+        backfill, migrate, statuses, show, debug, redrive = reader.make_project()
         reader.console(migrate)
-        reader.shell(LOG_IN + USE_THE_SHOP + mail + backfill)
-        assert not smtp.messages
+        reader.shell(LOG_IN + USE_THE_SHOP + backfill)
         assert not (tmp_path / "loads").exists()
 
         log = reader.work()
 
-        assert [message["Subject"] for message in smtp.messages] == ["Your order"]
         assert reader.select("job_name FROM cron_schedules") == ["manage.clearsessions"]
         completed = {one["job_name"] for one in log if one.get("outcome") == "completed"}
         assert "manage.clearsessions" in completed

@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from tests.docs.blocks import DOCS, blocks_of
 
-PAGE = DOCS / "start" / "migrating-from-other-queues.md"
-BLOCKS = {block.caption: block.code for block in blocks_of(PAGE)}
+GUIDE = DOCS / "start" / "migrating-from-other-queues.md"
+PAGE = DOCS / "reference" / "other-queues.md"
+BLOCKS = {block.caption: block.code for page in (GUIDE, PAGE) for block in blocks_of(page)}
 
 
 class Row(NamedTuple):
