@@ -55,7 +55,7 @@ def customer(configure, receiver, monkeypatch):
     with wrapper.schema_editor() as editor:
         editor.create_model(Customer)
     recipes = [
-        block.code for block in blocks_of(DOCS / "guide/outbox.md") if "secrets_of" in block.code
+        block.code for block in blocks_of(DOCS / "guide/webhooks.md") if "secrets_of" in block.code
     ]
     names = {"Customer": Customer, "Webhooks": Webhooks}
     exec(recipes[-1], names)  # noqa: S102
@@ -75,7 +75,7 @@ def test_rest_framework_reads_the_events_of_the_guides_target(
     live_server, settings, monkeypatch, is_type_set, status
 ):
     monkeypatch.setenv("WEBHOOK_SECRET", "whsec_" + b64encode(bytes(32)).decode())
-    blocks = blocks_of(DOCS / "guide/outbox.md")
+    blocks = blocks_of(DOCS / "guide/webhooks.md")
     (example,) = (block.code for block in blocks if "FOR_CUSTOMERS" in block.code)
     names = {"os": os}
     exec(example, names)  # noqa: S102

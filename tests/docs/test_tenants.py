@@ -125,7 +125,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
     developer = Stranger(tmp_path, "tenants", find_python(("3.13", "3.12", "3.11", "3.14")))
-    blocks = {b.caption: b.code for b in blocks_of(DOCS / "guide" / "tenants.md")}
+    blocks = {b.caption: b.code for b in blocks_of(DOCS / "guide" / "django-tenants.md")}
 
     def shell(code):
         return developer.run("manage.py", "shell", "--verbosity", "0", "--command", code)

@@ -8,6 +8,7 @@ import dataclasses
 import inspect
 import re
 from datetime import timedelta
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import get_overloads
@@ -259,6 +260,35 @@ def test_the_files_that_a_page_refers_to_exist(page):
     targets = re.findall(r"\]\((?!https?:)([^)#\s]+)[^)]*\)", text)
 
     assert [target for target in targets if not (page.parent / target).exists()] == []
+
+
+@cache
+def anchors_of(page):
+    text = re.sub(r"(?ms)^```.*?^```", "", page.read_text(encoding="utf-8"))
+    titles = re.findall(r"(?m)^#+ (.*)", text)
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+
+
+@pytest.mark.parametrize("page", [*PAGES, README, CHANGELOG, *FOR_CONTRIBUTORS], ids=name_of)
+def test_the_sections_that_a_page_refers_to_exist(page):
+    links = re.findall(r"\]\(((?!https?:)[^)#\s]*)#([^)]+)\)", page.read_text(encoding="utf-8"))
+
+    assert [
+        (path, anchor)
+        for path, anchor in set(links)
+        if anchor not in anchors_of(page.parent / path if path else page)
+    ] == []
+
+
+def test_the_guides_and_the_changelog_stay_short():
+    guides = [page for page in PAGES if page.parent.name in {"start", "guide", "operate"}]
+    limits = dict.fromkeys(guides, 1200) | {DOCS / "guide/durable-steps.md": 1500, CHANGELOG: 1500}
+
+    assert [
+        name_of(page)
+        for page, limit in limits.items()
+        if len(page.read_text(encoding="utf-8").split()) > limit
+    ] == []
 
 
 def test_pages_are_plain_markdown():

@@ -13,15 +13,11 @@ from tests.tiers import sample
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
+BLOCKS = [block.code for block in blocks_of(DOCS / "reference/name-clashes.md")]
 OWN_SCHEMA, MOVE_FORMAT_1 = (
-    block.code
-    for page in ("operate/databases.md", "reference/database-formats.md")
-    for block in blocks_of(DOCS / page)
-    if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
+    code for code in BLOCKS if "= pgjobs, public" in code or "SET SCHEMA" in code
 )
-(RENAME,) = (
-    block.code for block in blocks_of(DOCS / "operate/databases.md") if "ALTER INDEX" in block.code
-)
+(RENAME,) = (code for code in BLOCKS if "ALTER INDEX" in code)
 THEIRS = "CREATE TABLE limits (amount integer); CREATE TABLE job_status (name text)"
 
 

@@ -36,7 +36,7 @@ def current():
 @pytest.fixture
 def tenant_transaction(cursor, settings):
     """Set up the web process as the guide does."""
-    blocks = blocks_of(DOCS / "operate/security.md")
+    blocks = blocks_of(DOCS / "operate/row-level-security.md")
     (recipe,) = [block.code for block in blocks if "def tenant_transaction" in block.code]
     exec(recipe, _recipe)  # noqa: S102
     settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
