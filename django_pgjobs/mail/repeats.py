@@ -59,11 +59,18 @@ class NewMail:
             return
         self._context = context
         self._record = queued_mail(context)
-        pairs = zip(messages, jobs, strict=True)
-        self._digests = [_digest(context, message, job, mailer) for message, job in pairs]
-        self._first_copies = [
-            self._record.match(digest) if digest else None for digest in self._digests
-        ]
+        # A record without ids has the digests of messages as they were given.
+        lacks_ids = any(not copy.job_id for copy in self._record.copies)
+        for position, (message, job) in enumerate(zip(messages, jobs, strict=True)):
+            # A class with its own message() may render what its attributes don't show.
+            if has_custom_rendering(message):
+                continue
+            digest = _digest(context, _without_accidents(message), job, mailer)
+            first_copy = self._record.match(digest)
+            if first_copy is None and lacks_ids:
+                first_copy = self._record.match(_digest(context, message, job, mailer))
+            self._digests[position] = digest
+            self._first_copies[position] = first_copy
 
     def enqueue(self, insert: Callable[[list[PreparedJob]], list[EnqueuedJob]]) -> None:
         """Call ``insert`` with the mail that has no first copy, or one that was withdrawn."""
@@ -119,17 +126,12 @@ def _read_mail(copies: list[MailCopy]) -> dict[int, bool]:
 @sensitive_variables()
 def _digest(
     context: JobContext, message: EmailMessage, job: PreparedJob, mailer: str | None
-) -> str | None:
-    """Return what identifies a mail within a job, or None if nothing does."""
-    # A class with its own message() may render what its attributes don't show.
-    if has_custom_rendering(message):
-        return None
+) -> str:
+    """Return what identifies a mail within a job."""
     secret = next(iter(get_settings().encryption_keys), None) or settings.SECRET_KEY
     _is_bulk, options = choose_options(message, is_one_of_many=False)
     origin = context.uid, calling_step(), job.row.tenant_id, mailer
-    text = json.dumps(
-        [origin, options, describe_attributes(_without_accidents(message))], default=str
-    )
+    text = json.dumps([origin, options, describe_attributes(message)], default=str)
     # Anyone could find a six-digit code from a plain hash. A new secret only causes a repeat.
     signature = salted_hmac("django_pgjobs.mail.repeats", text, secret, algorithm="sha256")
     return signature.hexdigest()[:_DIGEST_LENGTH].translate(WITHOUT_DIGITS)
