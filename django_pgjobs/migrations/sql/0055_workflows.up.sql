@@ -60,9 +60,9 @@ WHERE job.status = 'dead'
 -- Up to 0.14.4, a redrive could have its filter among its options.
 UPDATE bulk_acts SET wanted = options -> 'filter', options = options - 'filter' WHERE options -> 'filter' IS NOT NULL;
 
-DROP TRIGGER pgjobs_declarations_replaced ON pgjobs_declarations;
+DROP TRIGGER IF EXISTS pgjobs_declarations_replaced ON pgjobs_declarations;
 -- Nothing calls end_of_job and time_ago either. They stay for a rollback, because the script of 0.15's pgjobs_roles names them.
-DROP FUNCTION pgjobs_declaration_replaced();
+DROP FUNCTION IF EXISTS pgjobs_declaration_replaced();
 
 ALTER TABLE pgjobs_steps ADD COLUMN is_parallel boolean, ADD COLUMN saw_cancellation boolean, ADD COLUMN unsuccessful jsonb;
 
