@@ -183,7 +183,7 @@ class Migration(migrations.Migration):
 
         output, _ = project.run("manage.py migrate accounts")
 
-        advice = re.search(r"Migration accounts.0001_fill .*(\('django_pgjobs', '\w+'\))", output)
+        advice = re.search(r"must depend on (\('django_pgjobs', '\w+'\))", output)
         assert advice, output
         project.write("accounts/migrations/0001_fill.py", migration.format(advice[1]))
         output, exit_code = project.run("manage.py migrate")
