@@ -233,7 +233,7 @@ class _Erase(TenantConfirmation):
             "stored. It can't be undone."
         )
         try:
-            found = preview_tenant(request.user, tenant.id)
+            found = preview_tenant(request.user, tenant.id, lists_jobs=False)
         except OperationError as error:
             extent = str(error)
         else:

@@ -82,6 +82,8 @@ BUDGETS = {
     "confirm redrive": Budget(110_000, ALL + RECENT, scanned=80_000),
     # The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
     "confirm cancel by name": Budget(1_000_100, scanned=1_000_000),
+    # Nor is the status of a waiting workflow, by id. The page stops this search after a second.
+    "confirm replay": Budget(1_200_000),
     # Nor are a tenant's unfinished jobs in all states, and these state their exact number.
     "confirm offboard": Budget(1_100_000, ALL, scanned=1_050_000),
     "confirm erase tenant": Budget(1_100_000, ALL, scanned=1_050_000),

@@ -160,7 +160,7 @@ def show_jobs(
     wait_tabs = []
     wait_counts = {}
     if job_filter and state == WorkflowState.WAITING:
-        wait_counts = _count_by_wait(request, jobs, job_filter)
+        wait_counts = _count_by_wait(request, jobs, job_filter, None if position else result)
         wait_tabs = list(_wait_tabs(request, wait_counts, job_filter.wait))
     buttons = []
     is_filter_inexact = False
@@ -276,13 +276,21 @@ def _count_tab(
 
 
 def _count_by_wait(
-    request: HttpRequest, jobs: dict[Any, models.QuerySet[Any]], job_filter: JobListFilter
+    request: HttpRequest,
+    jobs: dict[Any, models.QuerySet[Any]],
+    job_filter: JobListFilter,
+    first_page: Page | None,
 ) -> dict[str, Count]:
     """Count the matching workflows at the most common waits, among a limited number of rows."""
     job_list = LISTS_BY_STATE[WorkflowState.WAITING]
     if job_list.model not in jobs:
         return {}
     visible = jobs[job_list.model]
+    if first_page and not job_filter.wait and (first_page.is_cut or first_page.next is None):
+        # The page has every match among more rows than a count would examine.
+        listed = count_waits(visible.filter(pk__in=[job.pk for job in first_page.jobs]))
+        found = with_timeout(lambda: list(listed[:_WAITS_SHOWN])) or []
+        return {name: Count(number, first_page.is_cut) for name, number in found}
 
     def count() -> dict[str, Count]:
         not_due = visible.filter(**job_list.index_condition).order_by("scheduled_at").values("pk")

@@ -76,10 +76,10 @@ def erase_tenant(
     return _erase(actor, int(tenant_id), reason=reason, all_files=all_files)
 
 
-def preview_tenant(actor: Actor, tenant_id: int) -> ErasurePreview:
+def preview_tenant(actor: Actor, tenant_id: int, *, lists_jobs: bool = True) -> ErasurePreview:
     """Count the jobs and schedules that ``erase_tenant`` would erase, and change nothing."""
     _check_erasable(actor, tenant_id)
-    return _count(int(tenant_id))
+    return _count(int(tenant_id), lists_jobs=lists_jobs)
 
 
 def _check_erasable(actor: Actor, tenant_id: int) -> None:
@@ -125,9 +125,10 @@ def has_data(tenant_id: int) -> bool:
 
 
 @on_all_shards
-def _count(tenant_id: int) -> ErasurePreview:
+def _count(tenant_id: int, *, lists_jobs: bool) -> ErasurePreview:
+    unfinished = ActiveJob.objects.filter(tenant_id=tenant_id)
     return ErasurePreview(
-        cancelled=list_cancelled_with(ActiveJob.objects.filter(tenant_id=tenant_id)),
+        cancelled=list_cancelled_with(unfinished) if lists_jobs else [],
         jobs=sum(jobs.count() for jobs in _select_unerased(tenant_id)),
         schedules=CronSchedule.objects.filter(tenant_id=tenant_id).count(),
     )

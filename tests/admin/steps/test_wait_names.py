@@ -10,6 +10,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs import JobContext, Snooze, get_job, operations
+from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.jobs import list_page
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.steps import JobStep
@@ -84,7 +85,22 @@ def test_each_wait_has_a_count_and_a_link_to_its_workflows(admin_client, start):
 
 def test_a_count_says_that_it_stopped_early(admin_client, start, monkeypatch):
     monkeypatch.setattr(list_page, "COUNTED_AT_MOST", 1)
+    monkeypatch.setattr(list_page, "PAGE", 1)
     start("approval"), start("approval")
+
+    assert waits_of(listed(admin_client)) == [("approval", "1+")]
+
+
+def test_the_workflows_of_a_single_page_are_all_counted(admin_client, start, monkeypatch):
+    monkeypatch.setattr(list_page, "COUNTED_AT_MOST", 1)
+    start("snooze"), start("approval"), start("approval")
+
+    assert waits_of(listed(admin_client)) == [("approval", "2")]
+
+
+def test_a_page_whose_search_stopped_early_counts_what_it_has(admin_client, start, monkeypatch):
+    monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", 2)
+    start("snooze"), start("approval"), start("approval")
 
     assert waits_of(listed(admin_client)) == [("approval", "1+")]
 
