@@ -167,7 +167,8 @@ def check(sql, plan):
     ],
 )
 def test_a_list_reads_a_bounded_number_of_rows_through_an_index(status, operator, explain):
-    for given in FILTERS:
+    # With a wait chosen, the other waits can't be counted from the page's own rows.
+    for given in (*FILTERS, {"wait": "approval"}) if status == "waiting" else FILTERS:
         page, ours, _ = queries_of(operator, url("activejob"), given | {"status": status})
         assert ours
         if page.context["next"]:
