@@ -48,10 +48,12 @@ class QueuedMail:
 
     Attributes:
         copies: One for each committed mail. Equal mails have one each.
+        lacks_ids: Some were stored without ids. Their digests are of the messages as given.
     """
 
     def __init__(self, earlier: Iterable[MailCopy] = ()) -> None:
         self.copies = list(earlier)
+        self.lacks_ids = any(not copy.job_id for copy in self.copies)
         self._unmatched = defaultdict[str, deque[MailCopy]](deque)
         for copy in self.copies:
             self._unmatched[copy.digest].append(copy)

@@ -59,15 +59,13 @@ class NewMail:
             return
         self._context = context
         self._record = queued_mail(context)
-        # A record without ids has the digests of messages as they were given.
-        lacks_ids = any(not copy.job_id for copy in self._record.copies)
         for position, (message, job) in enumerate(zip(messages, jobs, strict=True)):
             # A class with its own message() may render what its attributes don't show.
             if has_custom_rendering(message):
                 continue
             digest = _digest(context, _without_accidents(message), job, mailer)
             first_copy = self._record.match(digest)
-            if first_copy is None and lacks_ids:
+            if first_copy is None and self._record.lacks_ids:
                 first_copy = self._record.match(_digest(context, message, job, mailer))
             self._digests[position] = digest
             self._first_copies[position] = first_copy

@@ -25,9 +25,12 @@ def is_wrapped(definition: JobDefinition) -> bool:
     if type(named_object) is staticmethod:
         named_object = named_object.__func__
 
-    # Not isinstance(), because a proxy poses as the job.
-    return any(
-        issubclass(type(value), JobRequest) and value.definition is definition
+    def is_job(value: object) -> bool:
+        # Not isinstance(), because a proxy poses as the job.
+        return issubclass(type(value), JobRequest)
+
+    return not is_job(named_object) and any(
+        is_job(value) and value.definition is definition
         for value in _wrapped_by(named_object, _MAX_DECORATORS)
     )
 
