@@ -39,10 +39,9 @@ class Browser:
         with self._opener.open(self._site + path, body, timeout=30) as response:
             return str(response.url)
 
-    def fill_in(self, path: str, fields: dict[str, str]) -> str:
-        """Like ``post``, but open the form first, and send its hidden fields too."""
-        hidden = re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', self.get(path))
-        return self.post(path, dict(hidden) | fields)
+    def read_form(self, path: str) -> dict[str, str]:
+        """Open a form, and return its hidden fields."""
+        return dict(re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', self.get(path)))
 
     def upload(self, path: str, name: str, text: str) -> str:
         """Submit a form with one file and return the final URL after redirects.

@@ -56,7 +56,8 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     browser = Browser(site)
 
     form = {"name": "Zoë", "email": "zoe@post.example", "city": "Köln", "country": "DE"}
-    order = browser.fill_in("/merchants/nandu/", {**form, "sku-NA-QUIJ": "2"})
+    form |= browser.read_form("/merchants/nandu/")
+    order = browser.post("/merchants/nandu/", {**form, "sku-NA-QUIJ": "2"})
 
     mail = Path(logs, "mail.log")
     wait_for(lambda: mail.exists() and "to zoe@post.example: Your order" in mail.read_text())
