@@ -23,16 +23,20 @@ MANAGE: Final = Path(__file__).parent / "manage.py"
 
 
 @contextmanager
-def command(*arguments: str, log: Path | None = None) -> Iterator[subprocess.Popen[bytes]]:
+def command(
+    *arguments: str, log: Path | None = None, **variables: str
+) -> Iterator[subprocess.Popen[bytes]]:
     """Run a management command in a child process. On exit, stop it and wait for it.
 
     Args:
         arguments: the arguments to ``manage.py``.
         log: a file for its output. Defaults to the terminal.
+        variables: additions to its environment.
     """
     output = log.open("ab") if log else None
     process = subprocess.Popen(
         [sys.executable, str(MANAGE), *arguments],
+        env=os.environ | variables,
         stdin=subprocess.DEVNULL,
         stdout=output,
         stderr=subprocess.STDOUT if output else None,
@@ -70,7 +74,8 @@ def website(log: Path | None = None) -> Iterator[str]:
     """
     port = free_port()
     url = f"http://{LOOPBACK}:{port}"
-    with command("runserver", "--noreload", f"{LOOPBACK}:{port}", log=log) as process:
+    server = ("runserver", "--noreload", f"{LOOPBACK}:{port}")
+    with command(*server, log=log, SHOP_CONNECTION_POOL="on") as process:
         wait_until(lambda: _responds(url, process), "the web server to respond", seconds=30)
         yield url
 

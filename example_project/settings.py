@@ -21,6 +21,9 @@ DATABASES = {"default": env.db_url("DATABASE_URL")}
 DATABASES["default"]["OPTIONS"] = {
     "options": "-c statement_timeout=5min -c idle_in_transaction_session_timeout=10min"
 }
+# For the web server, where each request would otherwise connect. A worker reuses its connections.
+if env.bool("SHOP_CONNECTION_POOL", default=False):
+    DATABASES["default"]["OPTIONS"]["pool"] = {"min_size": 4, "max_size": 20}
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
 INSTALLED_APPS = [
