@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 from django.contrib.auth.models import Group
 
 from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, TenantConfig
+from django_pgjobs.operations import dependents
+from django_pgjobs.operations.actions.tenant_erasure import preview_tenant
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 
@@ -83,6 +87,19 @@ def test_a_tenant_is_erased_from_its_page(admin_client):
 
     assert "was erased" in page.text
     assert CompletedJob.objects.get(payload={"name": "Anna"}).tenant_id == 8
+
+
+def test_the_page_for_an_erasure_does_not_search_for_dependents(admin_client, monkeypatch):
+    search = Mock(wraps=dependents.list_affected)
+    monkeypatch.setattr(dependents, "list_affected", search)
+    job = factories.pending_job(tenant_id=7)
+
+    assert "Jobs: 1." in admin_client.get(buttons(admin_client)["Erase…"]).text
+
+    search.assert_not_called()
+    # The command shows them.
+    assert preview_tenant(None, 7).cancelled == [f"#{job.pk} {job.job_name}"]
+    search.assert_called_once()
 
 
 def test_jobs_without_a_tenant_do_not_count_as_one():
