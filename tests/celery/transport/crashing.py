@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
+from pathlib import Path
 
 from .tasks import note, task
 
@@ -13,7 +15,9 @@ def die():
 
 
 def die_unless_repeated(self, *args):
-    if not (self.request.delivery_info["redelivered"] or self.request.retries):
+    # Celery's "redelivered" is also set for a task that was prefetched and handed back unstarted.
+    notes = Path(os.environ["CELERY_TEST_EVENTS"]).read_text()
+    if notes.count(json.dumps(self.request.args[0])) == 1:
         die()
 
 
