@@ -105,8 +105,9 @@ def geocode() -> None:
     pass
 
 
-@job(cron="0 6 * * *")
-def daily_report() -> None:
+# A site has a schedule, but one that is due would add a job, or an alert, to whichever play is on.
+@job(cron="0 6 29 2 *")
+def leap_day_report() -> None:
     pass
 
 
