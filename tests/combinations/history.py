@@ -329,6 +329,14 @@ class History:
         parents = life.creator.parents if life.creator.wants == "after" else []
         needed = [one for one in self.enqueues if one.job in parents or one.batch in parents]
         jobs = {one.job for one in needed} & self.jobs.keys()
+        # A batch waits for a member's unfinished duplicate, whose id the ledger doesn't have.
+        jobs |= {
+            old.job
+            for member in needed
+            if member.job is None
+            for old in self.lives_with_key(member)
+            if old.began < member.returned and old.gone > member.began
+        }
         # A job that supersedes another takes over its dependents.
         replaced = [one for job in jobs for one in self.jobs[job] if one.is_superseded]
         jobs |= {new.job for old in replaced for new in self.lives_with_key(old.creator)}
